@@ -18,4 +18,4 @@ mod terminal;
 pub mod tools;
 mod workers;
 
-pub use zkd_core::{backoff, config, database, events, metrics, operations, replication, wire};
+pub use zkd_core::{backoff, config, database, events, metrics, operations, replication, time, wire};

@@ -28,26 +28,26 @@ fn recorded(name: &str) -> Vec<u8> {
 
 fuzz_target!(|bytes: &[u8]| {
     let Some((choice, bytes)) = bytes.split_first() else { return };
-    let (now_ms, conf) = (TICKET.starts_ms, Krb5Conf::default());
+    let (now, conf) = (TICKET.starts_at, Krb5Conf::default());
     match choice % 7 {
         0 => {
             let acceptor = Acceptor::new(KEYTAB.clone(), None, Duration::from_secs(300));
-            let _ = acceptor.accept(bytes, now_ms, [1; 32], &ReplayCache::default());
+            let _ = acceptor.accept(bytes, now, [1; 32], &ReplayCache::default());
         }
         1 => {
-            let (_, initiator) = Initiator::start(&TICKET, now_ms, [1; 32], Proof::Mutual);
+            let (_, initiator) = Initiator::start(&TICKET, now, [1; 32], Proof::Mutual);
             let _ = initiator.finish(Some(bytes));
         }
         2 => {
-            let (_, initiator) = Initiator::start(&TICKET, now_ms, [1; 32], Proof::Client);
+            let (_, initiator) = Initiator::start(&TICKET, now, [1; 32], Proof::Client);
             let _ = initiator.finish(None).expect("no answer is needed").unwrap(bytes);
         }
         3 => {
             let keys = KEYTAB.entries().iter().map(|entry| entry.key.clone()).collect();
             let (_, mut login) =
-                KeytabLogin::start(TICKET.client.clone(), keys, &conf, now_ms, [1; 32]).expect("it has keys");
+                KeytabLogin::start(TICKET.client.clone(), keys, &conf, now, [1; 32]).expect("it has keys");
             let _ = login.on_answer(bytes);
-            let (_, request) = TicketRequest::start(&TICKET, Wanted::Renewal, &conf, now_ms, [1; 32]);
+            let (_, request) = TicketRequest::start(&TICKET, Wanted::Renewal, &conf, now, [1; 32]);
             let _ = request.finish(bytes);
         }
         4 => drop(Keytab::parse(bytes)),

@@ -16,7 +16,8 @@ use zkd::database::storage::epochs::Epochs;
 use zkd::database::tree::{Tree, TreeOptions, TtlEncoding};
 use zkd::replication::peer::{Input, Output, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, StateMachine};
 use zkd::replication::zab::EnsembleRecord;
-use zkd::wire::ids::{ConnectionId, Now, Sid, Zxid};
+use zkd::time::{Instant, Now, WallTime};
+use zkd::wire::ids::{ConnectionId, Sid, Zxid};
 
 struct Server {
     peer: QuorumPeer,
@@ -48,7 +49,7 @@ impl Server {
             ensemble: None,
             metrics: Arc::default(),
         };
-        let now = Now { steady_ms: 1, wall_ms: 1 };
+        let now = Now { instant: Instant::from_millis(1), wall: WallTime::from_unix_millis(1) };
         let beginning = RecoveredState {
             database: Arc::clone(&database),
             history: vec![],
@@ -76,7 +77,12 @@ impl Server {
 fuzz_target!(|data: &[u8]| {
     let mut server = Server::new();
     let address = ([127, 0, 0, 1], 5).into();
-    let connection = ClientConnection::new(ConnectionId(1), address, 1, Arc::new(ServerStatistics::default()));
+    let connection = ClientConnection::new(
+        ConnectionId(1),
+        address,
+        WallTime::from_unix_millis(1),
+        Arc::new(ServerStatistics::default()),
+    );
     connection.lock().connecting();
     let request = SessionRequest {
         session: zkd::wire::ids::SessionId::NONE,
@@ -93,7 +99,7 @@ fuzz_target!(|data: &[u8]| {
         let received = {
             let database = Arc::clone(&server.database);
             let database = database.read();
-            receive(&database, &connection, &mut connection.lock(), frame, FrameArrival::at(1))
+            receive(&database, &connection, &mut connection.lock(), frame, FrameArrival::at(Instant::from_millis(1)))
         };
         if let Some(request) = received {
             server.give(Input::Writes(vec![request]));

@@ -8,7 +8,7 @@ use super::error::ConnectionError;
 use super::security::SecurityError;
 use crate::config::{ClientSaslConfig, KerberosClient, OwnLogin, SaslCredentials};
 use crate::database::auth::sasl::{NonceGenerator, SaslError, SaslService, TicketLogin, respond_to_challenge};
-use crate::security::{KerberosLogin, kerberos_credentials, krb5_conf, now_ms};
+use crate::security::{KerberosLogin, kerberos_credentials, krb5_conf, wall_clock};
 use crate::wire::jute::{JuteWrite, buffer};
 use crate::wire::kerberos::{Krb5Conf, Principal, PrincipalError, ServiceTicket};
 use crate::wire::proto::{ErrorCode, OpCode, ReplyHeader};
@@ -99,7 +99,7 @@ async fn show_ticket(
     ticket: &ServiceTicket,
     seed: [u8; 32],
 ) -> Result<(), ConnectionError> {
-    let (token, login) = TicketLogin::start(ticket, now_ms(), seed).map_err(refused)?;
+    let (token, login) = TicketLogin::start(ticket, wall_clock(), seed).map_err(refused)?;
     let offer = exchange(connection, 1, &token, WRONG_TICKET).await?.ok_or_else(no_sasl)?;
     let answer = login.respond(&offer).map_err(refused)?;
     // The offer has proven who the server is. Its last token is empty.

@@ -12,4 +12,5 @@ pub mod events;
 pub mod metrics;
 pub mod operations;
 pub mod replication;
+pub mod time;
 pub mod wire;

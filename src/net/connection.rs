@@ -27,6 +27,7 @@ use crate::database::pipeline::{
 };
 use crate::metrics::Counter;
 use crate::security::tls::Stream;
+use crate::time::Millis;
 use crate::wire::proto::KeeperFraming;
 
 /// Size of the read buffer that all connections of a thread share.
@@ -261,8 +262,8 @@ impl ConnectionIo {
     /// `None` for a connection without a session, such as that of a four-letter word.
     #[cold]
     fn session_timeout(&self) -> Option<Duration> {
-        let timeout_ms = u64::try_from(self.connection.lock().timeout_ms()).ok()?;
-        (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms))
+        let timeout = self.connection.lock().timeout().duration();
+        (timeout > Millis::ZERO).then(|| timeout.to_duration())
     }
 
     fn read(&mut self, readable: usize, cx: &mut Context<'_>) -> Poll<io::Result<StepResult>> {

@@ -142,6 +142,7 @@ mod tests {
 
     use super::*;
     use crate::database::pipeline::{ClientConnection, ServerStatistics, SessionRequest};
+    use crate::time::{self, WallTime};
     use crate::wire::ids::{ConnectionId, SessionId};
     use crate::wire::proto::OpCode;
 
@@ -160,7 +161,12 @@ mod tests {
 
     fn write() -> WriteRequest {
         let address = ([127, 0, 0, 1], 1).into();
-        let connection = ClientConnection::new(ConnectionId(1), address, 0, Arc::new(ServerStatistics::default()));
+        let connection = ClientConnection::new(
+            ConnectionId(1),
+            address,
+            WallTime::UNIX_EPOCH,
+            Arc::new(ServerStatistics::default()),
+        );
         let (session, op) = (SessionId::NONE, OpCode::SET_DATA);
         WriteRequest {
             connection,
@@ -169,7 +175,7 @@ mod tests {
             op,
             body: Default::default(),
             identities: [].into(),
-            received_ms: 0,
+            received_at: time::Instant::ORIGIN,
         }
     }
 

@@ -14,12 +14,13 @@ use crate::database::auth::{Identities, Identity};
 use crate::database::pipeline::{
     ClientConnection, ClientPortKind, ConnectionPhase, ConnectionState, Database, ServerStatistics,
 };
+use crate::time::{Instant, Millis, Now};
 use crate::wire::id_table::IdTable;
 use crate::wire::ids::{ConnectionId, SessionId};
 use crate::wire::proto::ConnectRequest;
 
-/// A surplus connection has this long to resume a session, ms.
-const SURPLUS_MS: u64 = 1000;
+/// A surplus connection has this long to resume a session.
+const SURPLUS_TIMEOUT: Millis = Millis(1000);
 /// While there are fewer surplus connections in all, each address may have a few, so that an operator's command finds the admin port.
 const FEW_SURPLUS: (usize, usize) = (64, 4);
 
@@ -60,12 +61,12 @@ pub struct Connections {
 #[derive(Debug, Default)]
 struct ConnectionTable {
     connections: IdTable<Arc<ClientConnection>>,
-    /// Connections that may not have asked for a session yet, the oldest first, with the time they were accepted, ms.
-    newcomers: VecDeque<(u64, ConnectionId)>,
+    /// Connections that may not have asked for a session yet, the oldest first, with the time they were accepted.
+    newcomers: VecDeque<(Instant, ConnectionId)>,
     per_address: HashMap<(ClientPortKind, IpAddr), AddressUse>,
-    /// Connections above the limits, with the time they were accepted, ms. They can only take the seat of another: see
+    /// Connections above the limits, with the time they were accepted. They can only take the seat of another: see
     /// [`Connections::seat`].
-    surplus: HashMap<ConnectionId, (u64, SeatLimits)>,
+    surplus: HashMap<ConnectionId, (Instant, SeatLimits)>,
     /// Only for the clients that have a certificate. It is not in `ClientConnection`, so that other clients do not pay for it.
     certificates: HashMap<ConnectionId, CertificateValidity>,
 }
@@ -108,7 +109,7 @@ impl Connections {
         &self,
         limits: Option<&Config>,
         (port, address): (ClientPortKind, SocketAddr),
-        now: crate::wire::ids::Now,
+        now: Now,
         statistics: &Arc<ServerStatistics>,
     ) -> Option<Arc<ClientConnection>> {
         let mut table = self.table.lock();
@@ -128,10 +129,10 @@ impl Connections {
         let used = table.per_address.entry(from).or_insert_with(unused);
         *if has_seat { &mut used.seated } else { &mut used.surplus } += 1;
         let connection =
-            ClientConnection::of(Arc::clone(&used.identities), id, address, port, now.wall_ms, Arc::clone(statistics));
-        table.surplus.extend((!has_seat).then_some((id, (now.steady_ms, limits))));
+            ClientConnection::of(Arc::clone(&used.identities), id, address, port, now.wall, Arc::clone(statistics));
+        table.surplus.extend((!has_seat).then_some((id, (now.instant, limits))));
         table.connections.insert(Arc::clone(&connection));
-        table.newcomers.push_back((now.steady_ms, id));
+        table.newcomers.push_back((now.instant, id));
         Some(connection)
     }
 
@@ -165,22 +166,25 @@ impl Connections {
     /// Seats a surplus connection whose connect request resumes a session. When a NAT forgets its connections, they stay open here.
     /// So it replaces the session's old connection from its address, or else one that has missed its ping. The caller must not
     /// hold the lock of any connection.
-    pub(super) fn seat(&self, new: &ClientConnection, database: &Database, frame: &[u8], now_ms: u64) -> bool {
+    pub(super) fn seat(&self, new: &ClientConnection, database: &Database, frame: &[u8], now: Instant) -> bool {
         let Ok((_, ConnectRequest { session, password, .. })) = ConnectRequest::decode(frame) else { return false };
         if session == SessionId::NONE || !database.auth().is_session_password(session, password.unwrap_or_default()) {
             return false;
         }
-        let overdue_ms = |old: &ClientConnection| {
+        let overdue = |old: &ClientConnection| {
             let state = old.lock();
-            let ping_ms = state.heartbeat()?.heard_ms() + u64::from(state.timeout_ms().unsigned_abs()) / 2;
-            let silent_ms = now_ms.checked_sub(ping_ms).filter(|_| database.sessions().contains_key(&session));
-            if state.session() == session { Some(u64::MAX) } else { silent_ms }
+            let ping_due = state.heartbeat()?.heard_at() + state.timeout().duration() / 2;
+            if state.session() == session {
+                return Some(Millis::MAX);
+            }
+            let is_overdue = now >= ping_due && database.sessions().contains_key(&session);
+            is_overdue.then(|| now.since(ping_due))
         };
         let from = (new.port_kind, new.address().ip());
         let is_neighbour = |old: &&Arc<ClientConnection>| (old.port_kind, old.address().ip()) == from;
         let neighbours: Vec<_> = self.table.lock().connections.iter().filter(is_neighbour).cloned().collect();
-        let mut replaceable: Vec<_> = neighbours.iter().filter_map(|old| Some((overdue_ms(old)?, old))).collect();
-        replaceable.sort_unstable_by_key(|(overdue_ms, _)| *overdue_ms);
+        let mut replaceable: Vec<_> = neighbours.iter().filter_map(|old| Some((overdue(old)?, old))).collect();
+        replaceable.sort_unstable_by_key(|(overdue, _)| *overdue);
         while !self.take_free_seat(new) {
             let Some((_, old)) = replaceable.pop() else { return false };
             tracing::debug!(client = %new.address(), old = %old.address(), %session, "a resumed session replaces a connection");
@@ -261,12 +265,12 @@ impl Connections {
 
     /// Closes the connections that have not asked for a session within `timeout_ms` (SE-09). Each connection is
     /// checked once, because one that has asked for a session never goes back to the state before.
-    pub fn expire_sessionless(&self, timeout_ms: u64, steady_ms: u64) {
+    pub fn expire_sessionless(&self, timeout: Millis, now: Instant) {
         let overdue: Vec<_> = {
             let ConnectionTable { connections, newcomers, surplus, .. } = &mut *self.table.lock();
-            let is_old = |(since, _): &(u64, _)| steady_ms.saturating_sub(*since) > timeout_ms;
+            let is_old = |(since, _): &(Instant, _)| now.since(*since) > timeout;
             let old = newcomers.iter().take_while(|newcomer| is_old(newcomer)).count();
-            let late = surplus.iter().filter(|(_, (since, _))| steady_ms > since + SURPLUS_MS).map(|(id, _)| *id);
+            let late = surplus.iter().filter(|(_, (since, _))| now > *since + SURPLUS_TIMEOUT).map(|(id, _)| *id);
             let ids = newcomers.drain(..old).map(|(_, id)| id).chain(late);
             let overdue = ids.filter_map(|id| connections.get(id).cloned()).collect();
             newcomers.shrink_to(2 * newcomers.len());
@@ -299,7 +303,7 @@ impl Connections {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::ids::Now;
+    use crate::time::WallTime;
 
     const LOCAL: ([u8; 4], u16) = ([127, 0, 0, 1], 1);
 
@@ -307,7 +311,7 @@ mod tests {
     fn each_port_counts_the_connections_of_an_address() {
         let (connections, statistics) = (Connections::default(), Arc::default());
         let limits = Config { connections_per_address_max: Some(1), ..Config::default() };
-        let now = Now { steady_ms: 0, wall_ms: 0 };
+        let now = Now { instant: Instant::from_millis(0), wall: WallTime::UNIX_EPOCH };
         let admit = |port| connections.admit(Some(&limits), (port, LOCAL.into()), now, &statistics);
         let plain = admit(ClientPortKind::Plain).expect("room");
         let surplus = admit(ClientPortKind::Plain).expect("it may resume a session");
@@ -323,20 +327,20 @@ mod tests {
     #[test]
     fn only_connections_without_a_session_request_time_out() {
         let (connections, statistics) = (Connections::default(), Arc::default());
-        let admit = |steady_ms| {
-            let now = Now { steady_ms, wall_ms: 0 };
+        let admit = |millis| {
+            let now = Now { instant: Instant::from_millis(millis), wall: WallTime::UNIX_EPOCH };
             connections.admit(None, (ClientPortKind::Plain, LOCAL.into()), now, &statistics).expect("room")
         };
         let (first, removed, second) = (admit(0), admit(0), admit(5000));
         connections.remove(&removed);
         let closing = |connection: &ClientConnection| connection.lock().phase() == ConnectionPhase::Closing;
-        connections.expire_sessionless(10_000, 10_000);
+        connections.expire_sessionless(Millis(10_000), Instant::from_millis(10_000));
         assert_eq!((closing(&first), closing(&second)), (false, false), "the limit is not exceeded yet");
-        connections.expire_sessionless(10_000, 10_001);
+        connections.expire_sessionless(Millis(10_000), Instant::from_millis(10_001));
         assert_eq!((closing(&first), closing(&second)), (true, false));
-        connections.expire_sessionless(10_000, 15_001);
+        connections.expire_sessionless(Millis(10_000), Instant::from_millis(15_001));
         assert!(closing(&second));
-        connections.expire_sessionless(10_000, 60_000);
+        connections.expire_sessionless(Millis(10_000), Instant::from_millis(60_000));
         assert_eq!(connections.sessionless_expired.load(Relaxed), 2);
     }
 }

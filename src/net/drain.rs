@@ -8,13 +8,14 @@ use std::net::SocketAddr;
 
 use parking_lot::Mutex;
 
+use crate::time::{Instant, Millis};
 use crate::wire::ids::SessionId;
 
 /// A closed session is refused for this fraction of its timeout. Clients pause between attempts, Java's for up to 2 s and kazoo
 /// for twice as long each time, and the next attempt must still be in time.
 const REFUSED_FRACTION: u64 = 4;
-/// A client that finds no other server is without service for about this long, ms.
-const REFUSED_MS_MAX: u64 = 5000;
+/// A client that finds no other server is without service for about this long.
+const REFUSED_MAX: Millis = Millis(5000);
 /// A client whose first attempt comes too late to be refused may have picked this server by chance. Its connection is closed up
 /// to this often.
 const CLOSINGS_MAX: u8 = 3;
@@ -48,10 +49,10 @@ pub enum DrainPhase {
 pub struct Departure {
     /// The client's address.
     pub address: SocketAddr,
-    /// When the connection was closed, monotonic clock, ms.
-    pub closed_ms: u64,
-    /// The session timeout, ms.
-    pub timeout_ms: u64,
+    /// When the connection was closed.
+    pub closed_at: Instant,
+    /// The session timeout.
+    pub timeout: Millis,
     /// What has become of it.
     pub state: DepartureState,
     /// How often this drain has closed a connection of the session.
@@ -130,7 +131,7 @@ impl Drain {
     }
 
     /// Whether a client may connect with this session; [`SessionId::NONE`] is a new one.
-    pub(super) fn admits(&self, session: SessionId, now_ms: u64) -> bool {
+    pub(super) fn admits(&self, session: SessionId, now: Instant) -> bool {
         let DrainState { phase, departures, .. } = &mut *self.0.lock();
         if *phase != DrainPhase::Active {
             departures.remove(&session);
@@ -138,9 +139,9 @@ impl Drain {
         }
         // A session from another member may be about to expire. It is let in, and sent on later.
         let Some(departure) = departures.get_mut(&session) else { return session != SessionId::NONE };
-        let refused_ms = (departure.timeout_ms / REFUSED_FRACTION).min(REFUSED_MS_MAX);
+        let refused = (departure.timeout / REFUSED_FRACTION).min(REFUSED_MAX);
         match departure.state {
-            DepartureState::Leaving if now_ms < departure.closed_ms + refused_ms => {
+            DepartureState::Leaving if now < departure.closed_at + refused => {
                 departure.was_refused = true;
                 return false;
             }
@@ -161,23 +162,30 @@ mod tests {
 
     const CLOSED: SessionId = SessionId(1);
 
-    fn draining(timeout_ms: u64, closings: u8) -> Drain {
+    fn draining(timeout: Millis, closings: u8) -> Drain {
         let drain = Drain::default();
         assert_eq!((drain.begin(), drain.begin()), (Some(1), None));
         let address = ([127, 0, 0, 1], 1).into();
         let state = DepartureState::Leaving;
-        let departure =
-            Departure { address, closed_ms: 100, timeout_ms, state, closings, was_refused: false, is_awaited: true };
+        let departure = Departure {
+            address,
+            closed_at: Instant::from_millis(100),
+            timeout,
+            state,
+            closings,
+            was_refused: false,
+            is_awaited: true,
+        };
         drain.with_departures(|departures| departures.insert(CLOSED, departure));
         drain
     }
 
     #[test]
     fn a_closed_session_is_let_back_in_long_before_it_expires() {
-        for (timeout_ms, refused_ms) in [(4000, 1000), (40_000, 5000)] {
-            let drain = draining(timeout_ms, 1);
-            assert!(!drain.admits(CLOSED, 99 + refused_ms));
-            assert!(drain.admits(CLOSED, 100 + refused_ms));
+        for (timeout, refused) in [(4000, 1000), (40_000, 5000)] {
+            let drain = draining(Millis(timeout), 1);
+            assert!(!drain.admits(CLOSED, Instant::from_millis(99 + refused)));
+            assert!(drain.admits(CLOSED, Instant::from_millis(100 + refused)));
             assert_eq!(drain.with_departures(|departures| departures[&CLOSED].state), DepartureState::Returned);
         }
     }
@@ -185,19 +193,27 @@ mod tests {
     #[test]
     fn a_client_that_was_never_refused_gets_more_chances() {
         for (closings, state) in [(1, DepartureState::Retrying), (CLOSINGS_MAX, DepartureState::Returned)] {
-            let drain = draining(4000, closings);
-            assert!(drain.admits(CLOSED, 1100));
+            let drain = draining(Millis(4000), closings);
+            assert!(drain.admits(CLOSED, Instant::from_millis(1100)));
             assert_eq!(drain.with_departures(|departures| departures[&CLOSED].state), state);
         }
     }
 
     #[test]
     fn new_sessions_are_refused_only_while_the_drain_is_active() {
-        let drain = draining(4000, 1);
-        assert_eq!((drain.admits(SessionId::NONE, 100), drain.admits(SessionId(2), 100)), (false, true));
+        let drain = draining(Millis(4000), 1);
+        assert_eq!(
+            (
+                drain.admits(SessionId::NONE, Instant::from_millis(100)),
+                drain.admits(SessionId(2), Instant::from_millis(100))
+            ),
+            (false, true)
+        );
         assert!(drain.set_paused(true));
-        assert!(drain.admits(SessionId::NONE, 100) && drain.admits(CLOSED, 100));
+        assert!(
+            drain.admits(SessionId::NONE, Instant::from_millis(100)) && drain.admits(CLOSED, Instant::from_millis(100))
+        );
         assert!(drain.end() && !drain.set_paused(false));
-        assert!(drain.admits(SessionId::NONE, 100));
+        assert!(drain.admits(SessionId::NONE, Instant::from_millis(100)));
     }
 }

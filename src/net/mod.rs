@@ -44,7 +44,8 @@ use crate::database::pipeline::{
     WriteRequest,
 };
 use crate::replication::peer::Input;
-use crate::wire::ids::{ConnectionId, Now};
+use crate::time::Now;
+use crate::wire::ids::ConnectionId;
 
 /// Where client connections send what only the event loop can handle. Its methods never block. [`ClientLimits`] bounds how
 /// much is in flight, so the event loop's queue needs no limit of its own.

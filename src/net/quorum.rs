@@ -41,6 +41,7 @@ use crate::replication::zab::{FromLeaderDecoder, scan_packets};
 use crate::security::tls::QuorumTls;
 use crate::sockets::connect::connect;
 use crate::sockets::listen::keep_listening;
+use crate::time::{self};
 use crate::wire::ids::{LinkId, Sid};
 
 /// If memory allows, this many bytes may be queued for a learner, or twice the size of the tree. Beyond that a snapshot costs less
@@ -238,8 +239,8 @@ impl QuorumPort {
     }
 
     /// Delays the ACKs in `inputs` if writes are too fast for a follower to join, or adds those that were delayed.
-    pub fn pace(&mut self, now_ms: u64, inputs: &mut Vec<Input>) {
-        self.pacing.apply(now_ms, inputs, |link| {
+    pub fn pace(&mut self, now: time::Instant, inputs: &mut Vec<Input>) {
+        self.pacing.apply(now, inputs, |link| {
             let worthwhile = (2 * self.database.read().tree().memory_bytes()).max(QUEUE_BYTES as u64);
             let bytes_max = worthwhile.min(self.config.queued_bytes_max as u64).max(1);
             let links = self.learners.links.lock();

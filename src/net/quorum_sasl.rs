@@ -22,7 +22,7 @@ use crate::database::auth::sasl::{
 };
 use crate::replication::zab::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
 use crate::security::tls::{Stream, is_refusal};
-use crate::security::{KerberosLogin, TicketError, now_ms};
+use crate::security::{KerberosLogin, TicketError, wall_clock};
 use crate::wire::kerberos::{Krb5Conf, Principal, PrincipalError, ServiceTicket};
 
 /// Which logins this server accepts, and how it logs in itself.
@@ -204,7 +204,7 @@ impl SaslShared {
         let mut token = read_packet(stream, &first).await?.1.ok_or(QuorumLoginError::NoToken)?;
         let (mut exchange, number) = (LoginExchange::default(), self.next_number());
         loop {
-            let moment = LoginContext { wall_ms: now_ms(), number };
+            let moment = LoginContext { wall: wall_clock(), number };
             let step = self.config.accepted.step(&mut exchange, SaslService::SERVERS, &token, moment);
             let result = match step {
                 Ok(LoginStep::Challenge(challenge)) => {
@@ -253,7 +253,7 @@ impl SaslShared {
 
     async fn log_in_with_ticket(&self, ticket: &ServiceTicket, stream: &mut Stream) -> Result<(), QuorumLoginError> {
         let seed = self.config.accepted.nonces.seed(self.next_number());
-        let (token, login) = TicketLogin::start(ticket, now_ms(), seed)?;
+        let (token, login) = TicketLogin::start(ticket, wall_clock(), seed)?;
         let offer = exchange(stream, &token).await?;
         let answer = login.respond(&offer)?;
         write_packet(stream, AuthStatus::InProgress, Some(&answer)).await?;

@@ -3,24 +3,25 @@
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
+use crate::time::{Instant, Millis};
 use crate::wire::ids::SessionId;
 
-/// After this time a client is tried again: its connection string or the network may have changed, ms.
-const REMEMBERED_MS: u64 = 600_000;
+/// After this time a client is tried again: its connection string or the network may have changed.
+const REMEMBERED_FOR: Millis = Millis(600_000);
 
 /// The sessions that came back after rebalancing had closed their connections, and those that were not seen again.
 #[derive(Debug, Default)]
 pub struct Comebacks {
-    /// How often, and when last, on the monotonic clock, ms.
-    sessions: HashMap<SessionId, (u32, u64)>,
-    /// The sessions that were not resumed: the client's address, and when that was noticed, ms.
-    lost: HashMap<SessionId, (IpAddr, u64)>,
+    /// How often, and when last.
+    sessions: HashMap<SessionId, (u32, Instant)>,
+    /// The sessions that were not resumed: the client's address, and when that was noticed.
+    lost: HashMap<SessionId, (IpAddr, Instant)>,
 }
 
 impl Comebacks {
     /// Notes that a session has come back.
-    pub fn add(&mut self, session: SessionId, now_ms: u64) {
-        self.sessions.insert(session, (self.of(session).saturating_add(1), now_ms));
+    pub fn add(&mut self, session: SessionId, now: Instant) {
+        self.sessions.insert(session, (self.of(session).saturating_add(1), now));
     }
 
     /// How often a session has come back.
@@ -30,8 +31,8 @@ impl Comebacks {
     }
 
     /// Notes that a client has not resumed its session. Only its address links it to its next one.
-    pub fn add_lost(&mut self, session: SessionId, address: IpAddr, now_ms: u64) {
-        self.lost.insert(session, (address, now_ms));
+    pub fn add_lost(&mut self, session: SessionId, address: IpAddr, now: Instant) {
+        self.lost.insert(session, (address, now));
     }
 
     /// Forgets the lost sessions whose clients were only slow.
@@ -46,9 +47,9 @@ impl Comebacks {
     }
 
     /// Forgets what happened long ago.
-    pub fn expire(&mut self, now_ms: u64) {
-        self.sessions.retain(|_, (_, at_ms)| now_ms.saturating_sub(*at_ms) < REMEMBERED_MS);
-        self.lost.retain(|_, (_, at_ms)| now_ms.saturating_sub(*at_ms) < REMEMBERED_MS);
+    pub fn expire(&mut self, now: Instant) {
+        self.sessions.retain(|_, (_, at)| now.since(*at) < REMEMBERED_FOR);
+        self.lost.retain(|_, (_, at)| now.since(*at) < REMEMBERED_FOR);
         self.sessions.shrink_to_fit();
     }
 }

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use self::sessions::TokenBucket;
 use crate::config::Config;
 use crate::metrics::{BasicSummary, Counter, Metrics};
+use crate::time::Instant;
 use crate::wire::ids::SessionId;
 
 /// The throttle for new sessions.
@@ -31,10 +32,10 @@ impl Throttles {
     }
 
     /// Whether a client may open or renew this session now. `dice` is a random number in `0.0..1.0`.
-    pub fn admit(&self, session: SessionId, now_ms: u64, dice: f64) -> bool {
+    pub fn admit(&self, session: SessionId, now: Instant, dice: f64) -> bool {
         let missing = {
             let mut bucket = self.bucket.lock();
-            if !bucket.take(session == SessionId::NONE, now_ms, dice) {
+            if !bucket.take(session == SessionId::NONE, now, dice) {
                 return false;
             }
             bucket.missing()

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::kerberos_fetcher::{REALMS_MAX, TicketFetcher, TicketOrder};
 use super::kerberos_files::KerberosCredentials;
+use crate::time::{Millis, WallTime};
 use crate::wire::kerberos::{KdcError, Krb5Conf, Principal, ServiceTicket};
 
 /// Delay after a failed attempt to replace a ticket that is still valid. Java's clients wait as long.
@@ -176,7 +177,7 @@ impl KerberosLogin {
 
 impl ServiceSlot {
     fn valid_ticket(&self) -> Option<&ServiceTicket> {
-        self.ticket.as_ref().filter(|ticket| !ticket.is_expired(now_ms()))
+        self.ticket.as_ref().filter(|ticket| !ticket.is_expired(wall_clock()))
     }
 
     fn holds(&self, ticket: &ServiceTicket) -> bool {
@@ -188,7 +189,7 @@ impl ServiceSlot {
         self.fetch.is_none()
             && match self.valid_ticket() {
                 Some(_) if self.standing == TicketStanding::Refused => is_due(self.fetch_at),
-                Some(ticket) => ticket.is_old(now_ms()) && is_due(self.renew_at),
+                Some(ticket) => ticket.is_old(wall_clock()) && is_due(self.renew_at),
                 None => self.failure.is_none() || is_due(self.fetch_at),
             }
     }
@@ -240,10 +241,10 @@ pub(super) fn run_blocking<T>(work: impl Future<Output = T>) -> Result<T, Ticket
     Ok(runtime.map_err(|error| TicketError::System(error.to_string()))?.block_on(work))
 }
 
-/// Milliseconds since the Unix epoch.
-pub(crate) fn now_ms() -> i64 {
+/// Reads the wall clock.
+pub(crate) fn wall_clock() -> WallTime {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
+    WallTime::UNIX_EPOCH + Millis::from_duration(since_epoch)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::kdc::KdcClient;
-use super::kerberos::{TicketError, now_ms, warn_of_old_ticket};
+use super::kerberos::{TicketError, wall_clock, warn_of_old_ticket};
 use super::kerberos_files::KerberosCredentials;
 use super::keytab_files::read_keytab;
 use super::random::secret_bytes;
@@ -63,8 +63,8 @@ impl TicketFetcher {
 
     async fn log_in_and_fetch(&mut self, order: &TicketOrder) -> Result<ServiceTicket, TicketError> {
         let logins_before = self.keytab_logins;
-        let login = match self.login.clone().filter(|login| !login.is_expired(now_ms())) {
-            Some(login) if !login.is_old(now_ms()) => login,
+        let login = match self.login.clone().filter(|login| !login.is_expired(wall_clock())) {
+            Some(login) if !login.is_old(wall_clock()) => login,
             Some(old) => self.log_in(order, true).await.unwrap_or_else(|error| {
                 warn_of_old_ticket(&old.service, &error);
                 old
@@ -94,7 +94,7 @@ impl TicketFetcher {
             KerberosCredentials::Keytab { path, client, cache } => {
                 let cached = cache.filter(|_| trusts_cache).and_then(|cache| cache.login(Some(&client)).ok());
                 match cached.filter(|login| login.client == client) {
-                    Some(login) if !login.is_old(now_ms()) => login,
+                    Some(login) if !login.is_old(wall_clock()) => login,
                     old => self.log_in_with_keytab(&path, &client).await.or_else(|error| old.ok_or(error))?,
                 }
             }
@@ -114,7 +114,7 @@ impl TicketFetcher {
             service: Principal::ticket_granting(client.realm(), client.realm()),
             reason: Box::new(reason),
         };
-        let started = KeytabLogin::start(client.clone(), keys, &self.conf, now_ms(), random()?);
+        let started = KeytabLogin::start(client.clone(), keys, &self.conf, wall_clock(), random()?);
         let (mut request, mut login) = started.map_err(refused)?;
         loop {
             let step = self.kdcs.ask(client.realm(), &request, |answer| login.on_answer(answer)).await?;
@@ -135,7 +135,7 @@ impl TicketFetcher {
         client: Option<&Principal>,
     ) -> Result<ServiceTicket, TicketError> {
         let login = cache.login(client)?;
-        if login.is_old(now_ms()) && now_ms() < login.renewable_until_ms {
+        if login.is_old(wall_clock()) && login.renewable_until.is_some_and(|until| wall_clock() < until) {
             match self.exchange(&login, Wanted::Renewal).await {
                 Ok(renewed) => return Ok(renewed),
                 Err(error) => warn_of_old_ticket(&login.service, &error),
@@ -170,7 +170,7 @@ impl TicketFetcher {
     /// Exchanges the ticket of a ticket-granting service for another ticket.
     async fn exchange(&mut self, granting: &ServiceTicket, wanted: Wanted<'_>) -> Result<ServiceTicket, TicketError> {
         let realm = granting.service.granted_realm().unwrap_or_default();
-        let (request, pending) = TicketRequest::start(granting, wanted, &self.conf, now_ms(), random()?);
+        let (request, pending) = TicketRequest::start(granting, wanted, &self.conf, wall_clock(), random()?);
         let ticket = self.kdcs.ask(realm, &request, |answer| pending.finish(answer)).await?;
         ticket.map_err(|reason| TicketError::Refused {
             client: granting.client.clone(),

@@ -14,7 +14,7 @@ mod ticket_cache;
 pub mod tls;
 pub(crate) mod watched_files;
 
-pub(crate) use kerberos::now_ms;
+pub(crate) use kerberos::wall_clock;
 pub use kerberos::{KerberosLogin, TicketError};
 pub use kerberos_check::{ClientFindings, check_kerberos_client};
 pub use kerberos_files::{KerberosCredentials, kerberos_credentials, krb5_conf};

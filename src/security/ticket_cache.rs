@@ -6,7 +6,7 @@ use std::{env, fs, io};
 
 use rustix::process::{geteuid, getuid};
 
-use super::kerberos::{TicketError, now_ms};
+use super::kerberos::{TicketError, wall_clock};
 use super::kerberos_files::{expand_home, read_secret};
 use crate::config::TicketCache;
 use crate::wire::kerberos::{CREDENTIAL_CACHE_BYTES_MAX, CredentialCache, Krb5Conf, Principal, ServiceTicket};
@@ -92,7 +92,7 @@ fn files(name: &Path) -> Result<CacheFiles, TicketError> {
 
 fn login_in(files: &CacheFiles, client: Option<&Principal>) -> Result<ServiceTicket, TicketError> {
     let logins = files.collection.iter().filter_map(|file| read_login(file, Some(client?)).ok());
-    let exact = logins.filter(|login| Some(&login.client) == client).max_by_key(|login| login.expires_ms);
+    let exact = logins.filter(|login| Some(&login.client) == client).max_by_key(|login| login.expires_at);
     exact.map_or_else(|| read_login(&files.current, client), Ok)
 }
 
@@ -111,7 +111,7 @@ fn read_login(path: &Path, client: Option<&Principal>) -> Result<ServiceTicket, 
     }
     match cache.login() {
         None => Err(fail(format!("it has no ticket-granting ticket with an AES session key: {kinit}"))),
-        Some(login) if login.is_expired(now_ms()) => {
+        Some(login) if login.is_expired(wall_clock()) => {
             Err(fail(format!("the ticket-granting ticket of {owner} has expired: {kinit}")))
         }
         Some(login) => Ok(login.clone()),
@@ -158,10 +158,11 @@ fn user_name() -> Option<String> {
 mod tests {
     use super::*;
     use crate::security::kerberos_files::tests::conf;
+    use crate::time::Millis;
     use crate::wire::kerberos::kdc_tests::cache_file;
     use crate::wire::kerberos::tests::principal;
 
-    const DAY_MS: i64 = 86_400_000;
+    const DAY: Millis = Millis(86_400_000);
 
     /// Who logs in, or why not.
     fn user(location: &CacheLocation, client: Option<&str>) -> String {
@@ -186,9 +187,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let write = |name: &str, bytes: &[u8]| fs::write(directory.path().join(name), bytes).unwrap();
         let named = |name: &str| CacheLocation::Named(name.replace('*', directory.path().to_str().unwrap()).into());
-        write("tkt", &cache_file(4, "admin", now_ms()));
-        write("tktB", &cache_file(3, "bob", now_ms()));
-        write("tktC", &cache_file(4, "carol", now_ms() - DAY_MS));
+        write("tkt", &cache_file(4, "admin", wall_clock()));
+        write("tktB", &cache_file(3, "bob", wall_clock()));
+        write("tktC", &cache_file(4, "carol", wall_clock() - DAY));
         for name in ["*/tkt", "FILE:*/tkt", "file:*/tkt", "DIR::*/tkt", "DIR:*", "DIR:*/"] {
             for client in [None, Some("admin"), Some("Admin@example.com")] {
                 assert_eq!(user(&named(name), client), "admin", "{name}");
@@ -216,11 +217,11 @@ mod tests {
         let file = configured(&format!("FILE:{}/cc_%{{null}}%{{uid}}", directory.path().display()));
         assert!(user(&configured("KCM:"), None).contains("of the type KCM"));
         assert!(user(&configured("/%{what}/cc"), None).contains("no value for %{what} in default_ccache_name"));
-        fs::write(&usual, cache_file(4, "admin", now_ms())).unwrap();
+        fs::write(&usual, cache_file(4, "admin", wall_clock())).unwrap();
         assert_eq!([user(&configured("KCM:"), None), user(&file, None)], ["admin", "admin"]);
-        fs::write(&own, cache_file(4, "bob", now_ms())).unwrap();
+        fs::write(&own, cache_file(4, "bob", wall_clock())).unwrap();
         assert_eq!([user(&file, None), user(&file, Some("admin"))], ["bob", "admin"]);
-        fs::write(&own, cache_file(4, "bob", now_ms() - DAY_MS)).unwrap();
+        fs::write(&own, cache_file(4, "bob", wall_clock() - DAY)).unwrap();
         assert!(user(&file, None).contains("bob@EXAMPLE.COM has expired"));
     }
 }

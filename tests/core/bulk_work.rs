@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::support::standalone::{Client, Server, create};
 use zkd_core::metrics::Metrics;
 use zkd_core::replication::peer::{Input, StateMachine};
+use zkd_core::time::Millis;
 use zkd_core::wire::proto::OpCode;
 
 const EPHEMERAL: i32 = 1;
@@ -33,9 +34,9 @@ fn znodes(server: &Server) -> usize {
 fn wait(server: &mut Server, ms: u64) -> usize {
     let mut most = 0;
     for _ in 0..ms {
-        server.now.steady_ms += 1;
-        server.now.wall_ms += 1;
-        let is_due = |server: &Server| server.peer.next_deadline().is_some_and(|at| at <= server.now.steady_ms);
+        server.now.instant += Millis(1);
+        server.now.wall = server.now.wall + Millis(1);
+        let is_due = |server: &Server| server.peer.next_deadline().is_some_and(|at| at <= server.now.instant);
         if is_due(server) {
             let before = server.records.len();
             server.give(Input::Tick);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use zkd_core::config::Config;
 use zkd_core::database::pipeline::{AdmissionControl, ClientConnection};
 use zkd_core::replication::peer::Input;
+use zkd_core::time::Millis;
 use zkd_core::wire::ids::{ConnectionId, SessionId, Zxid};
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{ConnectRequest, OpCode, ReplyHeader, RequestHeader};
@@ -79,12 +80,12 @@ impl Site {
 
     /// Lets [`STEP_MS`] pass, in which the client takes at most this many bytes. Returns how many it took.
     fn step(&mut self, bytes_max: usize) -> usize {
-        for input in self.port.read(CLIENT, self.server.now.steady_ms) {
+        for input in self.port.read(CLIENT, self.server.now.instant) {
             self.server.give(input);
         }
         self.server.give(Input::Tick);
         self.server.flush();
-        self.server.now.steady_ms += STEP_MS;
+        self.server.now.instant += Millis(STEP_MS);
         self.port.write_at_most(CLIENT, bytes_max)
     }
 

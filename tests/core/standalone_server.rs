@@ -11,6 +11,7 @@ use zkd_core::database::storage::Durable;
 use zkd_core::database::storage::snapshot_body::{BodyProgress, SnapshotBodyReader};
 use zkd_core::database::tree::{TreeOptions, WalkProgress};
 use zkd_core::replication::peer::{Input, StateMachine};
+use zkd_core::time::{Instant, Millis};
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{ErrorCode, MultiHeader, OPEN_ACL, OpCode, ReplyHeader};
 use zkd_core::wire::txn::{LogEntry, Txn};
@@ -100,14 +101,14 @@ fn an_ephemeral_is_deleted_when_its_session_expires_not_when_its_connection_clos
     disconnect(&server.database.read(), &client.connection);
     server.give(Input::Disconnected(client.connection.id));
     assert!(server.database.read().tree().find("/e").is_some());
-    while let Some(due_ms) = server.peer.next_deadline().filter(|due_ms| *due_ms < 6000) {
-        server.now.steady_ms = due_ms;
+    while let Some(due) = server.peer.next_deadline().filter(|due| *due < Instant::from_millis(6000)) {
+        server.now.instant = due;
         server.give(Input::Tick);
     }
-    server.now.steady_ms = 5999;
+    server.now.instant = Instant::from_millis(5999);
     server.give(Input::Tick);
     assert!(!server.has_unflushed(), "the deadline is rounded up to the next tick");
-    server.now.steady_ms = 6000;
+    server.now.instant = Instant::from_millis(6000);
     server.give(Input::Tick);
     server.flush();
     assert!(server.database.read().tree().find("/e").is_none());
@@ -225,7 +226,7 @@ fn with_a_full_disk_no_session_expires_and_the_server_can_stop() {
     client.write(&mut server, OpCode::SET_DATA, &set("/z", "taken"));
     server.give(Input::DiskFull(true));
     assert_eq!(server.peer.next_deadline(), None, "nothing can expire, so nothing is due");
-    server.now.steady_ms = 60_000;
+    server.now.instant = Instant::from_millis(60_000);
     server.give(Input::Tick);
     assert_eq!(server.peer.sessions().map(zkd_core::database::session::Sessions::len), Some(1));
     assert!(server.peer.is_idle(server.now), "a stopping server does not wait for disk space");
@@ -307,8 +308,8 @@ fn a_snapshot_begins_after_snap_count_txns_and_only_one_at_a_time() {
 fn a_request_that_was_throttled_for_too_long_is_refused_in_order() {
     let (mut server, mut client) = with_znode();
     server.reload(|settings| settings.throttle.op_wait_max_ms = Some(10));
-    let late = |client: &mut Client, server: &Server, op, body: &[u8]| client.send_late(server, (op, body), 11);
-    assert!(client.send_late(&server, (OpCode::GET_DATA, &get("/z", false)), 10).is_none());
+    let late = |client: &mut Client, server: &Server, op, body: &[u8]| client.send_late(server, (op, body), Millis(11));
+    assert!(client.send_late(&server, (OpCode::GET_DATA, &get("/z", false)), Millis(10)).is_none());
     client.write(&mut server, OpCode::SET_DATA, &set("/z", "1"));
     assert!(
         late(&mut client, &server, OpCode::SET_DATA, &set("/z", "2")).is_none(),
@@ -342,14 +343,14 @@ fn an_early_acl_check_refuses_forbidden_writes_and_forwards_all_others() {
     client.frames();
     // The check is for members of an ensemble.
     server.reload(|settings| (settings.eager_acl_check, settings.standalone) = (true, false));
-    let mut asked = |op, body: &[u8]| client.send_late(&server, (op, body), 0).is_some();
+    let mut asked = |op, body: &[u8]| client.send_late(&server, (op, body), Millis::ZERO).is_some();
     assert!(!asked(OpCode::SET_DATA, &set("/z", "1")) && !asked(OpCode::CREATE, &create("/z/below", 0)));
     assert!(!asked(OpCode::SET_ACL, &closed("/z", 31)));
     assert!(!asked(OpCode::CREATE, &[create("/n", 0)[..11].to_vec(), vec![0; 8]].concat()), "an ACL without entries");
     let refused = client.frames();
     let codes: Vec<_> = refused.iter().map(|(_, error, _)| *error).collect();
     assert_eq!(codes, [ErrorCode::NO_AUTH, ErrorCode::NO_AUTH, ErrorCode::NO_AUTH, ErrorCode::INVALID_ACL]);
-    let mut asked = |op, body: &[u8]| client.send_late(&server, (op, body), 0).is_some();
+    let mut asked = |op, body: &[u8]| client.send_late(&server, (op, body), Millis::ZERO).is_some();
     assert!(asked(OpCode::SET_DATA, &set("/missing", "1")) && asked(OpCode::CREATE, &create("/n", 0)));
     assert!(asked(OpCode::DELETE, &[&set("/z", "")[..6], &[0xff; 4]].concat()), "the root's ACL decides");
 }

@@ -8,6 +8,7 @@ use crate::support::standalone::{Server, create, get, set};
 use zkd_core::config::Config;
 use zkd_core::database::auth::Identity;
 use zkd_core::database::pipeline::{AdmissionControl, ClientConnection};
+use zkd_core::time::Millis;
 use zkd_core::wire::ids::{ConnectionId, SessionId, Zxid};
 use zkd_core::wire::jute::{JuteWrite, buffer};
 use zkd_core::wire::proto::{ConnectRequest, ErrorCode, OpCode, ReplyHeader, RequestHeader};
@@ -43,10 +44,7 @@ impl Site {
             .encode(&mut request);
         frame.buffer(Some(&request));
         self.port.receive(ConnectionId(id), &frame);
-        self.port
-            .read(ConnectionId(id), self.server.now.steady_ms)
-            .into_iter()
-            .for_each(|input| self.server.give(input));
+        self.port.read(ConnectionId(id), self.server.now.instant).into_iter().for_each(|input| self.server.give(input));
         self.server.flush();
         assert!(!self.port.write(ConnectionId(id)).expect("a connection").0.is_empty());
         client
@@ -73,14 +71,17 @@ impl Site {
 
     /// Runs one round of the connections. Returns whether any can go on at once.
     fn round(&mut self) -> bool {
-        let (now_ms, mut goes_on, mut inputs) = (self.server.now.steady_ms, false, Vec::new());
+        let (now, mut goes_on, mut inputs) = (self.server.now.instant, false, Vec::new());
         for id in self.port.ids() {
-            goes_on |= self.port.turn(id, now_ms, &mut inputs);
+            goes_on |= self.port.turn(id, now, &mut inputs);
             let (bytes, is_closed) = self.port.write(id).expect("a connection");
-            assert!(!is_closed, "connection {id:?} is closed at {now_ms} ms");
+            assert!(!is_closed, "connection {id:?} is closed at {now} ms");
             let mut rest = &bytes[..];
             while let Ok((behind, Some(frame))) = buffer(rest) {
-                self.heard.entry(id.0).or_default().push((now_ms, ReplyHeader::decode(frame).expect("a header").1));
+                self.heard
+                    .entry(id.0)
+                    .or_default()
+                    .push((now.as_millis(), ReplyHeader::decode(frame).expect("a header").1));
                 rest = behind;
             }
         }
@@ -95,7 +96,7 @@ impl Site {
             if !self.is_disk_stalled {
                 self.server.flush();
             }
-            self.server.now.steady_ms += STEP_MS;
+            self.server.now.instant += Millis(STEP_MS);
         }
     }
 
@@ -236,7 +237,7 @@ fn after_a_second_watches_are_restored_without_catching_up() {
     // A machine so slow that a round takes 100 ms.
     for _ in 0..12 {
         site.round();
-        site.server.now.steady_ms += 100;
+        site.server.now.instant += Millis(100);
     }
     let skipped: Vec<_> = (1..=30).filter(|id| site.times(*id, ReplyHeader::NOTIFICATION_XID).is_empty()).collect();
     assert!((15..30).contains(&skipped.len()), "{skipped:?}");

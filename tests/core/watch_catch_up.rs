@@ -3,6 +3,7 @@
 use crate::support::standalone::{Client, Server, create, set};
 use zkd_core::database::auth::Identity;
 use zkd_core::replication::peer::Input;
+use zkd_core::time::Millis;
 use zkd_core::wire::ids::Zxid;
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{Acl, AclBytes, ErrorCode, OPEN_ACL, OpCode, Perms};
@@ -138,7 +139,7 @@ fn a_listener_gets_only_the_changes_of_two_session_timeouts() {
     for second in 0..20 {
         // Without ticks the server would take the second for a pause, in which no write ages.
         for _ in 0..4 {
-            server.now.steady_ms += 250;
+            server.now.instant += Millis(250);
             server.give(Input::Tick);
         }
         client.call(server, OpCode::PING, &[]);
@@ -162,7 +163,7 @@ fn writes_do_not_age_while_the_server_stands_still() {
     let (server, client) = &mut with_client();
     let since = change(server, "+/jobs");
     change(server, "+/jobs/missed");
-    server.now.steady_ms += 60_000;
+    server.now.instant += Millis(60_000);
     server.give(Input::Tick);
     assert_eq!(replay(server, client, since, "/jobs"), (vec!["created /jobs/missed".to_owned()], false));
 }

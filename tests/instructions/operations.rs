@@ -24,6 +24,7 @@ use zkd_core::database::auth::{AuthConfig, Identity};
 use zkd_core::database::pipeline::{FrameArrival, Prepared, Requester, TxnPreparer};
 use zkd_core::database::storage::txn_log::put_record;
 use zkd_core::replication::peer::Input;
+use zkd_core::time::Instant;
 use zkd_core::wire::ids::Zxid;
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{
@@ -32,7 +33,7 @@ use zkd_core::wire::proto::{
 use zkd_core::wire::txn::LogEntry;
 
 const KIB: &[u8] = &[b'x'; 1024];
-const NOW: FrameArrival = FrameArrival::at(0);
+const NOW: FrameArrival = FrameArrival::at(Instant::ORIGIN);
 
 /// The name of a code path, and a function that runs it a number of times.
 type Path = (&'static str, fn(u64));

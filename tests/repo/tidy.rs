@@ -10,6 +10,7 @@ use crate::{complain, root};
 /// contains it.
 const LAYERS: &[&str] = &[
     "logging",
+    "time",
     "backoff",
     "wire::ids",
     "wire::id_table",
@@ -57,13 +58,14 @@ const LAYERS: &[&str] = &[
 const FIRST_WITH_IO: &str = "platform";
 
 /// Words that are forbidden in the sans-I/O core, and what to use instead.
-const FORBIDDEN_IN_CORE: [(&str, &str); 14] = [
+const FORBIDDEN_IN_CORE: [(&str, &str); 15] = [
     ("tokio", "a state machine with inputs and outputs"),
     ("std::fs", "storage::Disk"),
     ("std::thread", "an output that `node` carries out"),
     ("thread::", "an output that `node` carries out"),
-    ("Instant", "ids::Now as an argument"),
-    ("SystemTime", "ids::Now as an argument"),
+    ("Instant::now", "time::Now as an argument"),
+    (".elapsed()", "time::Now as an argument"),
+    ("SystemTime", "time::Now as an argument"),
     ("TcpStream", "pipeline::ClientConnection"),
     ("TcpListener", "pipeline::ClientConnection"),
     ("UdpSocket", "pipeline::ClientConnection"),

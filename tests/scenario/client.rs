@@ -288,8 +288,8 @@ impl World {
     }
 
     fn read_client(&mut self, node: Node, id: ConnectionId) {
-        let now_ms = self.clock().steady_ms;
-        for input in self.process(node).client_port.read(id, now_ms) {
+        let now = self.clock().instant;
+        for input in self.process(node).client_port.read(id, now) {
             self.give(node, input);
         }
     }

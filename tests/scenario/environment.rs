@@ -6,6 +6,7 @@ use std::sync::Arc;
 use zkd_core::operations::member_change::host_of;
 use zkd_core::replication::peer::{Input, LearnerPort, Mode, Output, RoleStatus};
 use zkd_core::replication::zab::{Ensemble, Membership, Notification};
+use zkd_core::time::Millis;
 use zkd_core::wire::ids::{LinkId, Sid};
 
 use super::connections::Message;
@@ -110,7 +111,7 @@ impl Environment for World {
         self.post_notification(node, to.0, bytes);
     }
 
-    fn dial(&mut self, node: Node, link: LinkId, to: Sid, door: LearnerPort, timeout_ms: u64) {
+    fn dial(&mut self, node: Node, link: LinkId, to: Sid, door: LearnerPort, Millis(timeout_ms): Millis) {
         let (boot, connect_ms) = (self.servers[&node].boot, 1 + 2 * self.settings.latency_ms);
         if connect_ms > timeout_ms {
             self.after(timeout_ms, Event::Input(node, boot, Input::LeaderGone(link)));

@@ -5,6 +5,7 @@ use zkd_core::replication::zab::{
     DigestMessage, LearnerInfo, LearnerRequest, MoveMessage, Notification, Packet, PeerFeatures, PeerState,
     SNAPSHOT_SIGNATURE, Vote,
 };
+use zkd_core::time::SessionTimeout;
 use zkd_core::wire::ids::{SessionId, Zxid};
 use zkd_core::wire::txn::{LogEntry, Txn};
 
@@ -165,7 +166,9 @@ pub(crate) fn packet_bytes(from: Node, words: &[&str], requested: Option<Session
             };
             Packet::Request(LearnerRequest { session, cxid, op, body: Bytes::from(body), identities: Some(Vec::new()) })
         }
-        "REVALIDATE" => Packet::Revalidate { session: SessionId(number(words, "session", 0)?), timeout_ms: 10_000 },
+        "REVALIDATE" => {
+            Packet::Revalidate { session: SessionId(number(words, "session", 0)?), timeout: SessionTimeout(10_000) }
+        }
         "UNKNOWN" => Packet::Unknown(99),
         other => return Err(format!("no packet is called {other:?}")),
     };

@@ -13,6 +13,7 @@ use zkd_core::replication::peer::{
     can_be_repaired,
 };
 use zkd_core::replication::zab::{ElectionConfig, Ensemble, Membership};
+use zkd_core::time::{Instant, Millis};
 use zkd_core::wire::ids::{Sid, Zxid};
 
 use super::initial_files::TREE;
@@ -153,7 +154,7 @@ pub(crate) struct Process {
     pub(crate) status: Arc<RoleStatus>,
     pub(crate) stopping: bool,
     pub(crate) role: Role,
-    tick_at_ms: u64,
+    tick_at: Option<Instant>,
 }
 
 impl World {
@@ -217,10 +218,10 @@ impl World {
             ensemble: (!settings.standalone).then(|| EnsembleConfig {
                 membership: self.members(node),
                 election: ElectionConfig {
-                    resend_min_ms: 200,
-                    resend_max_ms: 2000,
-                    finalize_ms: 200,
-                    bootstrap_wait_ms: settings.bootstraps_once.then_some(2000),
+                    resend_min: Millis(200),
+                    resend_max: Millis(2000),
+                    finalize_wait: Millis(200),
+                    bootstrap_wait: settings.bootstraps_once.then_some(Millis(2000)),
                     ..ElectionConfig::default()
                 },
             }),
@@ -254,7 +255,7 @@ impl World {
         let (is_enabled, now) = (self.settings.self_repair, self.clock());
         let history = RepairHistory::load(&*disk).map_err(|error| error.to_string())?;
         let may_repair = is_enabled
-            && history.allows(RepairCause::Files, now.wall_ms)
+            && history.allows(RepairCause::Files, now.wall)
             && can_be_repaired(Sid(node), self.members(node).committed(), false);
         let (storage, recovered_state, damage) =
             Storage::open_or_repair(&disk, &options, Arc::clone(&auth), may_repair)?;
@@ -278,7 +279,7 @@ impl World {
             status: Arc::default(),
             stopping: false,
             role: Role::Looking,
-            tick_at_ms: 0,
+            tick_at: None,
         });
         self.settle(node);
         Ok(())
@@ -293,8 +294,8 @@ impl World {
     pub(crate) fn tick(&mut self, node: Node) {
         let now = self.clock();
         let process = self.process(node);
-        process.tick_at_ms = 0;
-        if process.peer.next_deadline().is_some_and(|at| at <= now.steady_ms) {
+        process.tick_at = None;
+        if process.peer.next_deadline().is_some_and(|at| at <= now.instant) {
             process.peer.handle(now, Input::Tick);
         }
         self.settle(node);
@@ -321,9 +322,9 @@ impl World {
             return;
         }
         let process = self.process(node);
-        if let Some(at) = process.peer.next_deadline().filter(|at| *at != process.tick_at_ms) {
-            process.tick_at_ms = at;
-            self.after(at.saturating_sub(now.steady_ms).max(1), Event::Tick(node, boot));
+        if let Some(at) = process.peer.next_deadline().filter(|at| Some(*at) != process.tick_at) {
+            process.tick_at = Some(at);
+            self.after(at.since(now.instant).0.max(1), Event::Tick(node, boot));
         }
     }
 

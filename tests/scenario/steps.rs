@@ -58,6 +58,7 @@ use zkd_core::config::ServerSpec;
 use zkd_core::database::storage::{Dir, Disk};
 use zkd_core::replication::peer::{Input, OracleAnswer};
 use zkd_core::replication::zab::{Ensemble, EnsembleRecord, EpochStart, Membership};
+use zkd_core::time::{Instant, Millis};
 use zkd_core::wire::ids::{Sid, Zxid};
 
 use super::initial_files::{self, zxid, zxids};
@@ -249,8 +250,8 @@ impl World {
             ["oracle", "of", id, "says", ref words @ ..] => {
                 let answer = match words {
                     ["no"] => OracleAnswer::No,
-                    ["yes"] => OracleAnswer::Yes { until_ms: u64::MAX },
-                    ["yes", "for", "1", "s"] => OracleAnswer::Yes { until_ms: self.clock().steady_ms + 1000 },
+                    ["yes"] => OracleAnswer::Yes { until: Instant::MAX },
+                    ["yes", "for", "1", "s"] => OracleAnswer::Yes { until: self.clock().instant + Millis(1000) },
                     _ => return Err("an oracle says yes or no".to_owned()),
                 };
                 self.give(node(id)?, Input::Oracle(answer));

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zkd_core::replication::peer::{Input, LearnerPort};
-use zkd_core::wire::ids::{LinkId, Now};
+use zkd_core::time::{Instant, Now, WallTime};
+use zkd_core::wire::ids::LinkId;
 
 use super::client::Client;
 use super::connections::{Link, Message};
@@ -183,7 +184,10 @@ impl World {
     }
 
     pub(crate) fn clock(&self) -> Now {
-        Now { steady_ms: self.now_ms + 1000, wall_ms: 1_700_000_000_000 + self.now_ms.cast_signed() }
+        Now {
+            instant: Instant::from_millis(self.now_ms + 1000),
+            wall: WallTime::from_unix_millis(1_700_000_000_000 + self.now_ms.cast_signed()),
+        }
     }
 
     /// Whether a server or a scripted peer accepts connections.

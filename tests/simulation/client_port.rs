@@ -56,8 +56,8 @@ impl World {
     }
 
     fn read_client(&mut self, node: usize, conn: ConnId) {
-        let now_ms = self.clock(node).steady_ms;
-        for input in self.process(node).client_port.read(id_of(conn), now_ms) {
+        let now = self.clock(node).instant;
+        for input in self.process(node).client_port.read(id_of(conn), now) {
             self.give(node, input);
         }
     }
@@ -87,11 +87,11 @@ impl World {
     /// Schedules a step for the connections that wait.
     fn plan_turns(&mut self, node: usize) {
         let port = &self.process(node).client_port;
-        let due_ms = port.next_deadline();
+        let due = port.next_deadline();
         if port.take_woken() {
             self.plan_step(node);
         }
-        self.plan_tick(node, due_ms);
+        self.plan_tick(node, due);
     }
 
     /// Closes the connection of one client. Returns whether there was one.

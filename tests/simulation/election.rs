@@ -2,6 +2,7 @@
 
 use zkd_core::replication::peer::Input;
 use zkd_core::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Notification, PeerFeatures};
+use zkd_core::time::Millis;
 use zkd_core::wire::ids::Sid;
 
 use super::plan::{node as node_of, sid};
@@ -43,7 +44,7 @@ impl World {
     }
 
     fn plan_interval(&mut self, conn: ConnId, end: usize) {
-        let at = self.now + ms(ElectionLink::interval_ms(self.plan.peer_timeout_ms));
+        let at = self.now + ms(ElectionLink::interval(Millis(self.plan.peer_timeout_ms)).0);
         self.schedule.at(at, Event::ElectionInterval { conn, end });
     }
 

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use zkd_core::database::storage::Dir;
 use zkd_core::replication::peer::{Input, LearnerPort, Mode, Output};
 use zkd_core::replication::zab::{Membership, Notification};
+use zkd_core::time::Millis;
 use zkd_core::wire::ids::{LinkId, Sid, Zxid};
 
 use super::plan::node as node_of;
@@ -184,8 +185,8 @@ impl Environment for World {
         self.send_notification(node, to, notification);
     }
 
-    fn dial(&mut self, node: usize, link: LinkId, to: Sid, door: LearnerPort, timeout_ms: u64) {
-        self.process(node).dial_timeout = ms(timeout_ms);
+    fn dial(&mut self, node: usize, link: LinkId, to: Sid, door: LearnerPort, timeout: Millis) {
+        self.process(node).dial_timeout = ms(timeout.0);
         self.connect(node, node_of(to), Purpose::Follow(link, to, door));
     }
 

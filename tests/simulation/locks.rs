@@ -7,7 +7,6 @@
 //! * While the leader stays and nothing is delayed, a dead client's session expires within two timeouts, however often its server
 //!   reconnects.
 
-use zkd_core::database::session::NO_LEASES;
 use zkd_core::replication::peer::Mode;
 use zkd_core::wire::ids::{Epoch, SessionId};
 
@@ -37,7 +36,7 @@ impl World {
     pub(crate) fn has_leases(&self, node: usize) -> bool {
         let process = self.servers[node].process.as_ref();
         !self.plan.has_members_without_leases()
-            || process.is_some_and(|process| process.storage.database.read().confirmed_ms() != NO_LEASES)
+            || process.is_some_and(|process| process.storage.database.read().confirmed_at().is_some())
     }
 
     pub(crate) fn check_lock_holders(&mut self) {
@@ -98,7 +97,7 @@ impl World {
         };
         for &(id, [timeout, longest], died_at) in &self.locks.dead {
             let Some(session) = sessions.get(id).filter(|session| !session.closing) else { continue };
-            let timeout = timeout.max(ms(session.timeout_ms.unsigned_abs().into()));
+            let timeout = timeout.max(ms(session.timeout.duration().0));
             let since = died_at.max(self.locks.delayed_at + AFTER_DELAYS + 3 * tick);
             assert!(
                 self.now < since + timeout + timeout.max(longest) + 2 * tick + hand_over + absent_member,

@@ -3,6 +3,7 @@
 use zkd_core::database::storage::disk::read_if_exists;
 use zkd_core::database::storage::flushed_zxid::create_flushed;
 use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::time::Millis;
 
 use super::plan::{Plan, Timing};
 use super::schedule::ms;
@@ -90,9 +91,9 @@ impl Plan {
         // Apache's timeouts do not adapt: they have to allow for a handshake, a PING, and the round trips of an election.
         let Timing { init_limit, sync_limit, election, .. } = &mut self.timing;
         (*init_limit, *sync_limit) = ((*init_limit).max(3), (*sync_limit).max(if random.bool() { 2 } else { 8 }));
-        election.finalize_ms = election.finalize_ms.max(self.latency * 6 / 1000);
-        election.resend_min_ms = election.finalize_ms;
-        election.resend_max_ms = election.resend_max_ms.max(election.finalize_ms);
+        election.finalize_wait = election.finalize_wait.max(Millis(self.latency * 6 / 1000));
+        election.resend_min = election.finalize_wait;
+        election.resend_max = election.resend_max.max(election.finalize_wait);
     }
 }
 

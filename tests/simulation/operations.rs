@@ -74,13 +74,13 @@ impl World {
 
     /// Sends a client of a draining server away, or stops that server if it has none left.
     pub(crate) fn continue_drain(&mut self, node: usize) {
-        let (live, now_ms) = (self.liveness(), self.clock(node).steady_ms);
+        let (live, now) = (self.liveness(), self.clock(node).instant);
         let Some(own) = live.states.get(&sid(node)).filter(|own| own.draining) else {
             return self.process(node).drain = None;
         };
-        let steps = self.process(node).drain.get_or_insert_with(|| DrainSteps::new(sid(node), now_ms, &live));
+        let steps = self.process(node).drain.get_or_insert_with(|| DrainSteps::new(sid(node), now, &live));
         steps.look(&live);
-        if steps.next(now_ms, own.mode) == DrainStep::SendAway && !self.dismiss_client(node) {
+        if steps.next(now, own.mode) == DrainStep::SendAway && !self.dismiss_client(node) {
             let membership = self.invariants.role_status[node].membership.as_ref().expect("it has reported a state");
             if live.may_stop(membership, sid(node)).is_ok() {
                 self.stop_one(node);
@@ -90,18 +90,18 @@ impl World {
 
     /// Removes files as autopurge does on a full volume.
     pub(crate) fn continue_purge(&mut self, node: usize) -> Option<()> {
-        let (now_ms, disk) = (self.clock(node).steady_ms, self.servers[node].disk.clone());
+        let (now, disk) = (self.clock(node).instant, self.servers[node].disk.clone());
         let (mut snapshots, logs) = (list_snapshots(&*disk).ok()?, list_logs(&*disk).ok()?);
         snapshots.reverse();
         let names = snapshots.iter().map(|file| &file.name).chain(logs.iter().map(|file| &file.name));
         let allocated = names.map(|name| (name.clone(), 1 << 20)).collect();
         let (files, process) = (DataFiles { snapshots, logs, next_log: None, allocated }, self.process(node));
-        let old = if process.purge.is_due_early(now_ms, &files) {
+        let old = if process.purge.is_due_early(now, &files) {
             old_files(&*disk, SNAPSHOTS_MIN).ok()?
         } else {
             let known =
                 process.storage.file_queue.is_empty().then(|| process.program.zkd_mut()?.limit_log(u64::MAX))??;
-            process.purge.give_up(now_ms, &*disk, &files, known)?
+            process.purge.give_up(now, &*disk, &files, known)?
         };
         self.trace(|world| format!("{} purges {old:?}", world.name(node)));
         old.carry_out(|dir, name| disk.remove(dir, name).is_ok(), |dir| drop(disk.sync_dir(dir))).then_some(())

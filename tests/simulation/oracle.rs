@@ -1,6 +1,7 @@
 //! The oracle of two voters. It changes its mind at random, within the rules of docs/membership.md.
 
 use zkd_core::replication::peer::{Input, Mode, OracleAnswer, RoleStatus};
+use zkd_core::time::{Instant, Millis};
 
 use super::plan::{node, sid};
 use super::schedule::{Event, ms};
@@ -13,13 +14,13 @@ pub(crate) struct Oracle {
     /// The two voters that have last served together.
     pair: [usize; 2],
     says_yes: bool,
-    /// When the last yes expires, ms.
-    until_ms: u64,
+    /// When the last yes expires.
+    until: Instant,
 }
 
 impl Default for Oracle {
     fn default() -> Self {
-        Self { pair: [0, 1], says_yes: false, until_ms: 0 }
+        Self { pair: [0, 1], says_yes: false, until: Instant::ORIGIN }
     }
 }
 
@@ -35,16 +36,16 @@ impl World {
         let is_erratic = self.phase == Phase::Faults;
         let pause = self.random.u64(1..ms(self.plan.tick_ms * if is_erratic { VALID_TICKS + 1 } else { 1 }));
         self.schedule.at(self.now + pause, Event::Oracle);
-        let now_ms = self.clock(0).steady_ms;
-        if let Some(pair) = self.serving_pair().filter(|_| is_erratic && now_ms >= self.oracle.until_ms) {
+        let now = self.clock(0).instant;
+        if let Some(pair) = self.serving_pair().filter(|_| is_erratic && now >= self.oracle.until) {
             (self.oracle.pair, self.invariants.durability.may_be_alone) = (pair, None);
         }
         self.oracle.says_yes ^= is_erratic && self.random.u32(0..4) == 0;
         let mut answer = OracleAnswer::No;
         if self.oracle.says_yes {
             self.invariants.durability.may_be_alone.get_or_insert_with(|| self.oracle.pair[self.random.usize(0..2)]);
-            self.oracle.until_ms = now_ms + self.plan.tick_ms * VALID_TICKS;
-            answer = OracleAnswer::Yes { until_ms: self.oracle.until_ms };
+            self.oracle.until = now + Millis(self.plan.tick_ms) * VALID_TICKS;
+            answer = OracleAnswer::Yes { until: self.oracle.until };
         }
         if let Some(node) = self.invariants.durability.may_be_alone.filter(|node| self.servers[*node].process.is_some())
         {

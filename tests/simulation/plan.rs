@@ -3,6 +3,7 @@
 
 use zkd_core::config::{ServerRole, ServerSpec};
 use zkd_core::replication::zab::{ElectionConfig, Ensemble};
+use zkd_core::time::Millis;
 use zkd_core::wire::ids::Sid;
 
 use super::older_peers::OlderPeers;
@@ -65,10 +66,10 @@ impl Timing {
             observer_reconnect_ms: scaled(random, 1, 1000) - 1,
             observer_delay_ms: scaled(random, 1, 1000) - 1,
             election: ElectionConfig {
-                resend_min_ms,
-                resend_max_ms: scaled(random, 50, 120_000),
-                finalize_ms: scaled(random, 10, 400),
-                bootstrap_wait_ms: resend_min_ms.is_multiple_of(5).then_some(600),
+                resend_min: Millis(resend_min_ms),
+                resend_max: Millis(scaled(random, 50, 120_000)),
+                finalize_wait: Millis(scaled(random, 10, 400)),
+                bootstrap_wait: resend_min_ms.is_multiple_of(5).then_some(Millis(600)),
                 ..ElectionConfig::default()
             },
         }

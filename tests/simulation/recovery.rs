@@ -48,7 +48,7 @@ impl World {
             Phase::Survival => self.survival_bound(),
             Phase::Faults => 20 * self.plan.faults_until,
             Phase::Calm | Phase::Quiet | Phase::Over => {
-                self.survival_bound() + ms(self.plan.timing.election.resend_max_ms + 20_000 + 200 * self.plan.tick_ms)
+                self.survival_bound() + ms(self.plan.timing.election.resend_max.0 + 20_000 + 200 * self.plan.tick_ms)
             }
         };
         assert!(

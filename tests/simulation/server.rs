@@ -15,6 +15,7 @@ use zkd_core::replication::peer::{
     EnsembleConfig, Input, MemberCard, OracleAnswer, PeerConfig, QuorumPeer, RecoveredState, RepairState,
 };
 use zkd_core::replication::zab::Membership;
+use zkd_core::time::Instant;
 use zkd_core::wire::ids::{Sid, Zxid};
 
 use super::apache::ApacheMember;
@@ -85,8 +86,8 @@ pub(crate) struct Process {
     pub(crate) inbox: VecDeque<Input>,
     /// Handling the inbox is already scheduled.
     stepping: bool,
-    /// The time of the scheduled tick, ms.
-    tick_at_ms: u64,
+    /// The time of the scheduled tick.
+    tick_at: Option<Instant>,
     pub(crate) stopping: bool,
     /// The timeout of the last attempt to connect to a leader.
     pub(crate) dial_timeout: Us,
@@ -239,7 +240,7 @@ impl World {
             program,
             inbox: self.plan.has_oracle.then_some(Input::Oracle(OracleAnswer::No)).into_iter().collect(),
             stepping: false,
-            tick_at_ms: 0,
+            tick_at: None,
             stopping: false,
             dial_timeout: 0,
             storage,
@@ -288,14 +289,14 @@ impl World {
             self.process(node).program.machine().handle(now, input);
         }
         let process = self.process(node);
-        if process.program.machine().next_deadline().is_some_and(|at| at <= now.steady_ms) {
+        if process.program.machine().next_deadline().is_some_and(|at| at <= now.instant) {
             process.program.machine().handle(now, Input::Tick);
         }
         if process.back_pressure.is_paused() {
             self.trace_input(node, &Input::PeerInputPaused);
             self.process(node).program.machine().handle(now, Input::PeerInputPaused);
         }
-        self.add_to_fingerprint(node as u64, now.steady_ms);
+        self.add_to_fingerprint(node as u64, now.instant.as_millis());
         self.settle(node);
     }
 
@@ -337,19 +338,20 @@ impl World {
             self.plan_step(node);
             return;
         }
-        let due_ms = process.program.machine().next_deadline();
-        self.plan_tick(node, due_ms);
+        let due = process.program.machine().next_deadline();
+        self.plan_tick(node, due);
     }
 
     /// Schedules a step. One that comes too early schedules the next one.
-    pub(crate) fn plan_tick(&mut self, node: usize, due_ms: Option<u64>) {
+    pub(crate) fn plan_tick(&mut self, node: usize, due: Option<Instant>) {
         let (now, boot) = (self.clock(node), self.boot_of(node));
         let process = self.process(node);
-        let is_needed =
-            |at: &u64| *at < process.tick_at_ms || process.tick_at_ms <= now.steady_ms && *at != process.tick_at_ms;
-        if let Some(at) = due_ms.filter(is_needed) {
-            process.tick_at_ms = at;
-            let in_ms = at.saturating_sub(now.steady_ms);
+        let is_needed = |at: &Instant| {
+            process.tick_at.is_none_or(|planned| *at < planned || planned <= now.instant && *at != planned)
+        };
+        if let Some(at) = due.filter(is_needed) {
+            process.tick_at = Some(at);
+            let in_ms = at.since(now.instant).0;
             let at = (self.now / 1000 + in_ms) * 1000;
             self.schedule.at(at.max(self.now + 1), Event::Step { node, boot });
         }
@@ -429,7 +431,7 @@ impl World {
         self.servers[node].resumed_at = Some(self.now);
         let process = self.process(node);
         process.stepping = false;
-        process.tick_at_ms = 0;
+        process.tick_at = None;
         self.plan_step(node);
     }
 }

@@ -83,8 +83,8 @@ impl World {
         let (timing, tick_ms) = (self.plan.timing, self.plan.tick_ms);
         let limits = timing.init_limit.max(timing.connect_limit) + timing.sync_limit;
         let resend_ms =
-            timing.election.resend_max_ms.min(self.plan.faults_until / 500).max(timing.election.resend_min_ms);
-        let each_candidate = ms(tick_ms + 6 * timing.election.finalize_ms) + DIAL_TIMEOUT;
+            timing.election.resend_max.0.min(self.plan.faults_until / 500).max(timing.election.resend_min.0);
+        let each_candidate = ms(tick_ms + 6 * timing.election.finalize_wait.0) + DIAL_TIMEOUT;
         // An Apache member waits out `initLimit` after each election that fails.
         let apache_ms = self.plan.apache_nodes.map_or(0, |_| tick_ms * u64::from(limits) * 3 + resend_ms);
         TCP_TIMEOUT_MAX

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use zkd_core::replication::peer::Input;
-use zkd_core::wire::ids::Now;
+use zkd_core::time::{Instant, Now, WallTime};
 
 use super::client::{Client, Kept};
 use super::hung_disk::{HungDisk, MAINTENANCE_TICKS};
@@ -231,9 +231,12 @@ impl World {
 
     /// The clocks of a machine.
     pub(crate) fn clock(&self, node: usize) -> Now {
-        let steady_ms = self.now / 1000;
+        let millis = self.now / 1000;
         let offset = self.servers.get(node).map_or(0, |server| server.wall_offset_ms);
-        Now { steady_ms: steady_ms + 1000, wall_ms: WALL_MS + steady_ms.cast_signed() + offset }
+        Now {
+            instant: Instant::from_millis(millis + 1000),
+            wall: WallTime::from_unix_millis(WALL_MS + millis.cast_signed() + offset),
+        }
     }
 
     pub(crate) fn process(&mut self, node: usize) -> &mut Process {

@@ -13,7 +13,8 @@ use zkd_core::database::pipeline::{
     WaitReason, disconnect, receive_connect_request,
 };
 use zkd_core::replication::peer::Input;
-use zkd_core::wire::ids::{ConnectionId, Now};
+use zkd_core::time::{Instant, Now, WallTime};
+use zkd_core::wire::ids::ConnectionId;
 
 use super::waits::WaitRecord;
 
@@ -25,8 +26,8 @@ struct Connection {
     unsent: Vec<u8>,
     has_taken_output: bool,
     intake: Intake,
-    /// When its next turn is due, ms.
-    due_ms: Option<u64>,
+    /// When its next turn is due.
+    due: Option<Instant>,
     is_idle: bool,
     record: WaitRecord,
 }
@@ -68,14 +69,15 @@ impl ClientPort {
     }
 
     pub(crate) fn open(&mut self, id: ConnectionId) -> Arc<ClientConnection> {
-        let client = ClientConnection::new(id, ([127, 0, 0, 1], 1).into(), 0, Arc::clone(&self.statistics));
+        let client =
+            ClientConnection::new(id, ([127, 0, 0, 1], 1).into(), WallTime::UNIX_EPOCH, Arc::clone(&self.statistics));
         let connection = Connection {
             client: Arc::clone(&client),
             socket: BytesMut::new(),
             unsent: Vec::new(),
             has_taken_output: false,
             intake: Intake::default(),
-            due_ms: None,
+            due: None,
             is_idle: true,
             record: WaitRecord::default(),
         };
@@ -103,9 +105,9 @@ impl ClientPort {
         self.connections.get(&id).is_some_and(|connection| connection.socket.is_empty())
     }
 
-    /// When the next connection needs a turn although nothing else has happened, ms.
-    pub(crate) fn next_deadline(&self) -> Option<u64> {
-        self.connections.values().filter_map(|connection| connection.due_ms).min()
+    /// When the next connection needs a turn although nothing else has happened.
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.connections.values().filter_map(|connection| connection.due).min()
     }
 
     /// Whether a connection needs a turn because another has left a queue. The caller has to give one to all.
@@ -114,15 +116,15 @@ impl ClientPort {
     }
 
     /// Lets a connection read and handle what it can. Returns the inputs for the server.
-    pub(crate) fn read(&mut self, id: ConnectionId, now_ms: u64) -> Vec<Input> {
+    pub(crate) fn read(&mut self, id: ConnectionId, now: Instant) -> Vec<Input> {
         let mut inputs = Vec::new();
-        while self.turn(id, now_ms, &mut inputs) {}
+        while self.turn(id, now, &mut inputs) {}
         inputs
     }
 
     /// Gives a connection one turn, and lets it read once. Returns whether it can go on at once.
-    pub(crate) fn turn(&mut self, id: ConnectionId, now_ms: u64, inputs: &mut Vec<Input>) -> bool {
-        let Some(Connection { client, socket, unsent, has_taken_output, intake, due_ms, is_idle, record }) =
+    pub(crate) fn turn(&mut self, id: ConnectionId, now: Instant, inputs: &mut Vec<Input>) -> bool {
+        let Some(Connection { client, socket, unsent, has_taken_output, intake, due, is_idle, record }) =
             self.connections.get_mut(&id)
         else {
             return false;
@@ -138,16 +140,17 @@ impl ClientPort {
         };
         *is_idle = intake.is_idle(&context);
         if *is_idle && socket.is_empty() {
-            (record.reason, *due_ms) = (None, None);
+            (record.reason, *due) = (None, None);
             return false;
         }
         let database = self.database.read();
         let mut give = |intake: &mut Intake, input| {
             let mut turn = intake.turn(context, &database, input);
-            while turn.advance(Now { steady_ms: now_ms, wall_ms: now_ms.cast_signed() }) {}
-            let mut outcome = turn.end(now_ms);
+            let wall = WallTime::from_unix_millis(now.as_millis().cast_signed());
+            while turn.advance(Now { instant: now, wall }) {}
+            let mut outcome = turn.end(now);
             let mut state = client.lock();
-            record.after_turn(&outcome, &state, now_ms);
+            record.after_turn(&outcome, &state, now);
             match outcome.connect_request.take() {
                 Some(frame) if self.serves => {
                     let request = receive_connect_request(&database, &mut state, client.address(), &frame, |_| true);
@@ -157,8 +160,8 @@ impl ClientPort {
                 None if outcome.writes.is_empty() => {}
                 None => inputs.push(Input::Writes(std::mem::take(&mut outcome.writes))),
             }
-            *due_ms = outcome.due_ms;
-            (outcome.readable, outcome.has_progressed || outcome.due_ms == Some(now_ms))
+            *due = outcome.due;
+            (outcome.readable, outcome.has_progressed || outcome.due == Some(now))
         };
         let (readable, goes_on) = if *is_idle { (self.admission.large_bytes(), false) } else { give(intake, None) };
         if goes_on || readable == 0 {

@@ -3,6 +3,7 @@
 use zkd_core::database::storage::epochs::EpochFile;
 use zkd_core::replication::peer::{Input, LearnerPort, Output};
 use zkd_core::replication::zab::{Membership, Notification};
+use zkd_core::time::Millis;
 use zkd_core::wire::ids::{Epoch, LinkId, Sid, Zxid};
 
 use super::quorum_port::QuorumPort;
@@ -124,7 +125,7 @@ pub(crate) trait Environment: Sized {
     }
 
     /// Connects to another server's quorum port.
-    fn dial(&mut self, _node: Self::Node, _link: LinkId, _to: Sid, _door: LearnerPort, _timeout_ms: u64) {
+    fn dial(&mut self, _node: Self::Node, _link: LinkId, _to: Sid, _door: LearnerPort, _timeout: Millis) {
         panic!("this server is no member of an ensemble");
     }
 

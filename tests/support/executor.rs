@@ -130,7 +130,7 @@ pub(crate) trait OutputExecutor: Environment {
             Output::ToLearner(link, bytes) => self.send_to_learner(node, link, Message::Bytes(bytes)),
             Output::SnapshotToLearner(link, start) => self.send_to_learner(node, link, Message::Database(start)),
             Output::CloseLearner(link) => self.close_learner(node, link),
-            Output::Dial(link, to, port, timeout_ms) => self.dial_leader(node, link, to, port, timeout_ms),
+            Output::Dial(link, to, port, timeout) => self.dial_leader(node, link, to, port, timeout),
             Output::ToLeader(link, bytes) => self.send_to_leader(node, link, bytes),
             Output::CloseLeader(link) => self.close_leader(node, link),
             // No input takes time here, so no server is ever busy.

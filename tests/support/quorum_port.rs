@@ -9,6 +9,7 @@ use zkd_core::replication::peer::{Input, LearnerPort, SnapshotStart};
 use zkd_core::replication::zab::{
     FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, SNAPSHOT_SIGNATURE, StreamError,
 };
+use zkd_core::time::Millis;
 use zkd_core::wire::ids::{LinkId, Sid};
 
 use super::environment::{ConnId, Environment, LEADER_END, LEARNER_END, Work};
@@ -196,13 +197,13 @@ pub(crate) trait QuorumPortExecutor: Environment {
     }
 
     /// Connects to a leader, or to an observer master, instead of any other.
-    fn dial_leader(&mut self, node: Self::Node, link: LinkId, to: Sid, port: LearnerPort, timeout_ms: u64) {
+    fn dial_leader(&mut self, node: Self::Node, link: LinkId, to: Sid, port: LearnerPort, timeout: Millis) {
         let stream = FromLeaderDecoder::new(FIELD_BYTES_MAX, self.storage(node).tree);
         let leader = LeaderLink { link, conn: None, stream, buffer: BytesMut::new() };
         if let Some(conn) = self.quorum_port(node).leader.replace(leader).and_then(|old| old.conn) {
             self.hang_up(conn, LEARNER_END);
         }
-        self.dial(node, link, to, port, timeout_ms);
+        self.dial(node, link, to, port, timeout);
     }
 
     /// The leader is reached. The learner may have given up on it already.

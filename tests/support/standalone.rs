@@ -15,7 +15,8 @@ use zkd_core::database::tree::TreeOptions;
 use zkd_core::replication::peer::{
     Input, Output, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, ReloadedSettings, StateMachine,
 };
-use zkd_core::wire::ids::{ConnectionId, Now, SessionId, Sid, Zxid};
+use zkd_core::time::{Instant, Millis, Now, WallTime};
+use zkd_core::wire::ids::{ConnectionId, SessionId, Sid, Zxid};
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{ErrorCode, OPEN_ACL, OpCode, ReplyHeader, RequestHeader};
 
@@ -114,7 +115,7 @@ impl Server {
             ensemble: None,
         };
         change(&mut rules);
-        let now = Now { steady_ms: 0, wall_ms: 1_000_000 };
+        let now = Now { instant: Instant::from_millis(0), wall: WallTime::from_unix_millis(1_000_000) };
         let peer = QuorumPeer::new(rules, RecoveredState { replayed_txns, ..recovered_state }, now);
         let database = Arc::clone(&storage.database);
         Self { peer, database, now, storage, planned: Vec::new(), records: Vec::new(), snapshots: 0, connections: 0 }
@@ -184,7 +185,12 @@ impl Server {
     pub(crate) fn greet_unflushed(&mut self, request: SessionRequest) -> Client {
         self.connections += 1;
         let statistics = Arc::new(ServerStatistics::default());
-        let client = ClientConnection::new(ConnectionId(self.connections), ([127, 0, 0, 1], 1).into(), 0, statistics);
+        let client = ClientConnection::new(
+            ConnectionId(self.connections),
+            ([127, 0, 0, 1], 1).into(),
+            WallTime::UNIX_EPOCH,
+            statistics,
+        );
         client.lock().connecting();
         self.give(Input::Connect(Arc::clone(&client), request));
         Client { connection: client, xid: 0 }
@@ -206,16 +212,16 @@ impl Client {
 
     /// Sends a request. A write is returned as an input, for the test to give to the server.
     pub(crate) fn send(&mut self, server: &Server, op: OpCode, body: &[u8]) -> Option<Input> {
-        self.send_late(server, (op, body), 0)
+        self.send_late(server, (op, body), Millis::ZERO)
     }
 
     /// Sends a request that has waited for `waited_ms` because of throttling.
-    pub(crate) fn send_late(&mut self, server: &Server, (op, body): (OpCode, &[u8]), waited_ms: u64) -> Option<Input> {
+    pub(crate) fn send_late(&mut self, server: &Server, (op, body): (OpCode, &[u8]), waited: Millis) -> Option<Input> {
         self.xid += 1;
         let mut frame = Vec::new();
         RequestHeader { xid: self.xid, op }.encode(&mut frame);
         frame.extend_from_slice(body);
-        let arrival = FrameArrival { waited_ms, ..FrameArrival::at(server.now.steady_ms) };
+        let arrival = FrameArrival { waited, ..FrameArrival::at(server.now.instant) };
         self.receive(server, &frame, arrival).map(|request| Input::Writes(vec![request]))
     }
 
@@ -254,7 +260,7 @@ impl Client {
 
     /// Works on a deferred read. Returns whether it is answered.
     pub(crate) fn advance(&self, server: &Server, read: &mut LongRead) -> bool {
-        read.advance(&server.database.read(), &self.connection, &mut self.connection.lock(), server.now.steady_ms)
+        read.advance(&server.database.read(), &self.connection, &mut self.connection.lock(), server.now.instant)
     }
 
     /// The watch events before the next reply, such as "created /a".

@@ -14,7 +14,16 @@ use super::row::MatchBy::{Fingerprint, Limit, Safeguard, Value};
 use super::row::{GroupRows, Row, SettingGroup, key, named, no_key, optional, prefixed, section, settings, unset};
 use super::values::*;
 use super::*;
+use crate::time::Millis;
 use crate::wire::ids::Sid;
+
+impl Config {
+    /// `tickTime` as a duration.
+    #[must_use]
+    pub const fn tick(&self) -> Millis {
+        Millis(self.tick_ms)
+    }
+}
 
 settings! {
     /// All settings, and what the files say about this server.

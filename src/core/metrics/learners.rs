@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::{Mutex, RwLock};
 
 use super::{Summary, Warning};
+use crate::time::WallTime;
 use crate::wire::ids::Sid;
 
 /// The metrics of one learner.
@@ -28,8 +29,8 @@ pub struct LearnerMetrics {
 pub struct ObserverConnection {
     /// The observer's address.
     pub address: SocketAddr,
-    /// When it introduced itself, ms since the Unix epoch.
-    pub established_ms: i64,
+    /// When it introduced itself.
+    pub established_at: WallTime,
     /// Packets received from the observer.
     pub packets_received: AtomicU64,
     /// Client requests among the received packets.
@@ -47,11 +48,11 @@ pub struct ObserverConnection {
 impl ObserverConnection {
     /// A connection that has just begun.
     #[must_use]
-    pub fn new(address: SocketAddr, established_ms: i64, unsent_bytes: Arc<AtomicUsize>) -> Self {
+    pub fn new(address: SocketAddr, established_at: WallTime, unsent_bytes: Arc<AtomicUsize>) -> Self {
         let zero = || AtomicU64::new(0);
         Self {
             address,
-            established_ms,
+            established_at,
             packets_received: zero(),
             requests: zero(),
             packets_queued: zero(),

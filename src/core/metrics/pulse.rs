@@ -3,16 +3,18 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-/// A task or thread is considered stalled after this time without progress, ms. Slow disks can take seconds.
-const HANGS_MS: u64 = 30_000;
+use crate::time::{AtomicInstant, Instant, Millis};
+
+/// A task or thread is considered stalled after this time without progress. Slow disks can take seconds.
+const HANGS_AFTER: Millis = Millis(30_000);
 
 /// When the event loop and the log thread last made progress.
 #[derive(Debug, Default)]
 pub struct Pulse {
-    /// When the event loop last handled its inputs, on the monotonic clock, ms.
-    event_loop_ms: AtomicU64,
+    /// When the event loop last handled its inputs.
+    event_loop_at: AtomicInstant,
     /// When the log thread last had nothing to do, or had finished something.
-    log_ms: AtomicU64,
+    log_at: AtomicInstant,
     flushed: AtomicU64,
     /// How many changes of znodes the event loop has applied, or prepared for the end of a session. It moves within one txn, too.
     steps: AtomicU64,
@@ -23,11 +25,11 @@ pub struct Pulse {
 
 impl Pulse {
     /// Records that the event loop is running. `is_waiting`: the disk has work to do. The log has flushed `flushed` txns.
-    pub fn beat(&self, now_ms: u64, is_waiting: bool, flushed: u64) {
-        self.event_loop_ms.store(now_ms, Relaxed);
+    pub fn beat(&self, now: Instant, is_waiting: bool, flushed: u64) {
+        self.event_loop_at.store(now, Relaxed);
         if !is_waiting || self.loading.load(Relaxed) || self.flushed.load(Relaxed) != flushed {
             self.flushed.store(flushed, Relaxed);
-            self.log_ms.store(now_ms, Relaxed);
+            self.log_at.store(now, Relaxed);
         }
     }
 
@@ -45,10 +47,10 @@ impl Pulse {
         self.steps.load(Relaxed)
     }
 
-    /// When the event loop last handled its inputs, on the monotonic clock, ms.
+    /// When the event loop last handled its inputs.
     #[must_use]
-    pub fn now_ms(&self) -> u64 {
-        self.event_loop_ms.load(Relaxed)
+    pub fn now(&self) -> Instant {
+        self.event_loop_at.load(Relaxed)
     }
 
     /// Runs `load`, which loads the database. The disk is not considered stalled meanwhile.
@@ -72,13 +74,13 @@ impl Pulse {
 
     /// Describes what is stalled, if anything. A log thread that waits for disk space is excluded: a restart would not help.
     #[must_use]
-    pub fn hangs(&self, now_ms: u64) -> Option<String> {
-        let silent = |since: &AtomicU64| Some(now_ms.saturating_sub(since.load(Relaxed))).filter(|ms| *ms >= HANGS_MS);
-        if let Some(ms) = silent(&self.event_loop_ms) {
-            return Some(format!("requests have not been handled for {} s", ms / 1000));
+    pub fn hangs(&self, now: Instant) -> Option<String> {
+        let silent = |since: &AtomicInstant| Some(now.since(since.load(Relaxed))).filter(|time| *time >= HANGS_AFTER);
+        if let Some(time) = silent(&self.event_loop_at) {
+            return Some(format!("requests have not been handled for {} s", time.as_secs()));
         }
-        let ms = silent(&self.log_ms).filter(|_| !self.disk_is_full())?;
-        Some(format!("the disk of the transaction log has not responded for {} s", ms / 1000))
+        let time = silent(&self.log_at).filter(|_| !self.disk_is_full())?;
+        Some(format!("the disk of the transaction log has not responded for {} s", time.as_secs()))
     }
 }
 
@@ -89,18 +91,28 @@ mod tests {
     #[test]
     fn a_log_thread_that_hangs_is_noticed_and_a_full_disk_is_none() {
         let pulse = Pulse::default();
-        for (now_ms, waiting_bytes, flushed) in [(1000, 0, 4), (2000, 10, 4), (3000, 10, 5), (32_999, 20, 5)] {
-            pulse.beat(now_ms, waiting_bytes > 0, flushed);
-            assert_eq!(pulse.hangs(now_ms), None);
+        for (millis, waiting_bytes, flushed) in [(1000, 0, 4), (2000, 10, 4), (3000, 10, 5), (32_999, 20, 5)] {
+            let now = Instant::from_millis(millis);
+            pulse.beat(now, waiting_bytes > 0, flushed);
+            assert_eq!(pulse.hangs(now), None);
         }
-        pulse.beat(33_000, true, 5);
-        assert_eq!(pulse.hangs(33_000).as_deref(), Some("the disk of the transaction log has not responded for 30 s"));
+        pulse.beat(Instant::from_millis(33_000), true, 5);
+        assert_eq!(
+            pulse.hangs(Instant::from_millis(33_000)).as_deref(),
+            Some("the disk of the transaction log has not responded for 30 s")
+        );
         pulse.set_disk_full(true);
-        assert_eq!(pulse.hangs(33_000), None);
-        assert_eq!(pulse.hangs(63_000).as_deref(), Some("requests have not been handled for 30 s"));
+        assert_eq!(pulse.hangs(Instant::from_millis(33_000)), None);
+        assert_eq!(
+            pulse.hangs(Instant::from_millis(63_000)).as_deref(),
+            Some("requests have not been handled for 30 s")
+        );
         pulse.set_disk_full(false);
-        pulse.while_loading(|| pulse.beat(600_000, true, 5));
-        assert_eq!(pulse.hangs(600_000), None);
-        assert_eq!(pulse.hangs(630_000).as_deref(), Some("requests have not been handled for 30 s"));
+        pulse.while_loading(|| pulse.beat(Instant::from_millis(600_000), true, 5));
+        assert_eq!(pulse.hangs(Instant::from_millis(600_000)), None);
+        assert_eq!(
+            pulse.hangs(Instant::from_millis(630_000)).as_deref(),
+            Some("requests have not been handled for 30 s")
+        );
     }
 }

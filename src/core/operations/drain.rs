@@ -2,10 +2,11 @@
 
 use super::health::Liveness;
 use crate::replication::peer::Mode;
+use crate::time::{Instant, Millis};
 use crate::wire::ids::Sid;
 
-/// A leader keeps its clients for this long, so that they do not reconnect in the middle of its handover, ms.
-const HANDOVER_WAIT_MS: u64 = 10_000;
+/// A leader keeps its clients for this long, so that they do not reconnect in the middle of its handover.
+const HANDOVER_WAIT: Millis = Millis(10_000);
 /// The drain pauses after this many looks in a row have found no member that takes clients. One can be due to an election.
 const LOOKS_BEFORE_PAUSE: u32 = 2;
 
@@ -24,7 +25,7 @@ pub enum DrainStep {
 #[derive(Debug)]
 pub struct DrainSteps {
     me: Sid,
-    began_ms: u64,
+    began_at: Instant,
     destinations: Vec<Sid>,
     /// A drain that was forced although no other member took clients does not pause for that reason.
     had_destination: bool,
@@ -34,9 +35,9 @@ pub struct DrainSteps {
 impl DrainSteps {
     /// Begins the drain of the member `me`.
     #[must_use]
-    pub fn new(me: Sid, now_ms: u64, live: &Liveness) -> Self {
+    pub fn new(me: Sid, now: Instant, live: &Liveness) -> Self {
         let destinations: Vec<_> = live.destinations(me).collect();
-        Self { me, began_ms: now_ms, had_destination: !destinations.is_empty(), destinations, looks_in_vain: 0 }
+        Self { me, began_at: now, had_destination: !destinations.is_empty(), destinations, looks_in_vain: 0 }
     }
 
     /// Takes note of the members' states. Returns whether one has begun to take clients, which is a new chance for those that
@@ -51,10 +52,10 @@ impl DrainSteps {
 
     /// What the member does now, in this role.
     #[must_use]
-    pub fn next(&self, now_ms: u64, mode: Mode) -> DrainStep {
+    pub fn next(&self, now: Instant, mode: Mode) -> DrainStep {
         if self.had_destination && self.looks_in_vain >= LOOKS_BEFORE_PAUSE {
             DrainStep::Pause
-        } else if !mode.has_quorum() || mode == Mode::Leader && now_ms < self.began_ms + HANDOVER_WAIT_MS {
+        } else if !mode.has_quorum() || mode == Mode::Leader && now < self.began_at + HANDOVER_WAIT {
             DrainStep::AwaitLeader
         } else {
             DrainStep::SendAway

@@ -10,27 +10,28 @@ use crate::database::storage::snapshot_body::SnapshotSink;
 use crate::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
 use crate::database::storage::{Dir, Disk};
 use crate::database::tree::StoredStat;
+use crate::time::{Instant, Millis};
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::AclBytes;
 
 /// Retention is not given up to free less than this many bytes.
 const GAIN_BYTES_MIN: u64 = 1 << 20;
-/// The time after which work that has brought no space is tried again, ms.
-const RETRY_MS: u64 = 10_000;
+/// The time after which work that has brought no space is tried again.
+const RETRY_INTERVAL: Millis = Millis(10_000);
 
 /// The last attempt at some work. It is not repeated at once on the same files.
 #[derive(Debug, Default)]
-pub struct LastAttempt<T>(Option<(T, u64)>);
+pub struct LastAttempt<T>(Option<(T, Instant)>);
 
 impl<T: PartialEq> LastAttempt<T> {
     /// Whether it was made in this state a short time ago.
-    pub fn is_recent(&self, state: &T, now_ms: u64) -> bool {
-        self.0.as_ref().is_some_and(|(last, at_ms)| last == state && now_ms < at_ms + RETRY_MS)
+    pub fn is_recent(&self, state: &T, now: Instant) -> bool {
+        self.0.as_ref().is_some_and(|(last, at)| last == state && now < *at + RETRY_INTERVAL)
     }
 
     /// It is made now.
-    pub fn note(&mut self, state: T, now_ms: u64) {
-        self.0 = Some((state, now_ms));
+    pub fn note(&mut self, state: T, now: Instant) {
+        self.0 = Some((state, now));
     }
 }
 
@@ -47,7 +48,7 @@ pub fn is_committed(zxid: Zxid, (committed, applied): (Zxid, Zxid)) -> bool {
 /// What autopurge remembers between its steps.
 #[derive(Debug, Default)]
 pub struct PurgeSteps {
-    purged_ms: Option<u64>,
+    purged_at: Option<Instant>,
     early_purge: LastAttempt<NewestFiles>,
     /// With the newest committed snapshot, and the number of files.
     giving_up: LastAttempt<(NewestFiles, Option<Zxid>, usize)>,
@@ -55,31 +56,31 @@ pub struct PurgeSteps {
 
 impl PurgeSteps {
     /// Whether `autopurge.purgeInterval` has passed. If so, the caller removes the [`old_files`].
-    pub fn is_due(&mut self, now_ms: u64, interval_ms: u64) -> bool {
-        let is_due = self.purged_ms.is_none_or(|at_ms| now_ms - at_ms >= interval_ms);
+    pub fn is_due(&mut self, now: Instant, interval: Millis) -> bool {
+        let is_due = self.purged_at.is_none_or(|at| now.since(at) >= interval);
         if is_due {
-            self.purged_ms = Some(now_ms);
+            self.purged_at = Some(now);
         }
         is_due
     }
 
     /// The same before that time, because space is tight.
-    pub fn is_due_early(&mut self, now_ms: u64, files: &DataFiles) -> bool {
-        let is_due = !self.early_purge.is_recent(&files.newest(), now_ms);
+    pub fn is_due_early(&mut self, now: Instant, files: &DataFiles) -> bool {
+        let is_due = !self.early_purge.is_recent(&files.newest(), now);
         if is_due {
-            self.early_purge.note(files.newest(), now_ms);
+            self.early_purge.note(files.newest(), now);
         }
         is_due
     }
 
     /// Space is still short: the files to remove for one step below `autopurge.snapRetainCount`.
-    pub fn give_up(&mut self, now_ms: u64, disk: &dyn Disk, files: &DataFiles, known: (Zxid, Zxid)) -> Option<Purge> {
+    pub fn give_up(&mut self, now: Instant, disk: &dyn Disk, files: &DataFiles, known: (Zxid, Zxid)) -> Option<Purge> {
         let committed = files.snapshots.iter().map(|file| file.zxid).rfind(|zxid| is_committed(*zxid, known));
         let state = (files.newest(), committed, files.allocated.len());
-        if self.giving_up.is_recent(&state, now_ms) {
+        if self.giving_up.is_recent(&state, now) {
             return None;
         }
-        self.giving_up.note(state, now_ms);
+        self.giving_up.note(state, now);
         files.next_to_give_up(disk, |zxid| is_committed(zxid, known))
     }
 }

@@ -183,15 +183,6 @@ pub struct ConnectionId(pub u64);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct LinkId(pub u64);
 
-/// The current time. The sans-I/O core never reads a clock: it receives the time with each input.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Now {
-    /// Milliseconds of a monotonic clock. Deadlines use it.
-    pub steady_ms: u64,
-    /// Milliseconds since the Unix epoch. Only txn headers use it.
-    pub wall_ms: i64,
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -15,10 +15,11 @@ use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
 use crate::net::connections::is_own_connection;
 use crate::net::word_thread::send_and_close;
 use crate::net::{ClientContext, WordResponse};
+use crate::time::{self, Millis};
 use crate::wire::proto::KeeperHandshake;
 
-/// Time slice for processing the frames of one connection, ms. The database is locked meanwhile, so no txn is applied.
-const LOCKED_MS_MAX: u64 = 2;
+/// Time slice for processing the frames of one connection. The database is locked meanwhile, so no txn is applied.
+const LOCKED_MAX: Millis = Millis(2);
 /// Sampling interval for read latency: one in this many requests is timed.
 const MEASURED_EVERY: u64 = 64;
 
@@ -47,27 +48,27 @@ impl ConnectionIo {
         let database = server.database.read();
         let mut turn = intake.turn(context, &database, input);
         let mut now = server.clock.now();
-        let began_ms = now.steady_ms;
-        while turn.advance(now) && now.steady_ms < began_ms + LOCKED_MS_MAX {
+        let began_at = now.instant;
+        while turn.advance(now) && now.instant < began_at + LOCKED_MAX {
             now = server.clock.now();
         }
-        let outcome = turn.end(now.steady_ms);
+        let outcome = turn.end(now.instant);
         let mut wake = Vec::new();
         database.close_largest_watchers(&mut wake);
         drop(database);
         self.has_taken_output = false;
         wake.into_iter().for_each(Waker::wake);
         if let Some(frame) = outcome.connect_request {
-            self.is_counted |= self.request_session(&frame, now.steady_ms);
+            self.is_counted |= self.request_session(&frame, now.instant);
         }
         let frames = outcome.frames + outcome.overtaking_pings;
         let before = if frames > 0 { self.context.statistics.received(frames) } else { 0 };
         if !outcome.writes.is_empty() {
             self.group.queue_writes(outcome.writes);
         } else if before.div_ceil(MEASURED_EVERY) != (before + outcome.frames).div_ceil(MEASURED_EVERY) {
-            self.measure_reads(began_ms, outcome.frames);
+            self.measure_reads(began_at, outcome.frames);
         }
-        match outcome.due_ms.map(|due_ms| Duration::from_millis(due_ms.saturating_sub(now.steady_ms))) {
+        match outcome.due.map(|due| due.since(now.instant).to_duration()) {
             None => self.intake_timer = None,
             Some(Duration::ZERO) => self.must_yield = true,
             Some(time) => {
@@ -79,28 +80,28 @@ impl ConnectionIo {
         (!outcome.has_progressed).then_some(outcome.readable)
     }
 
-    /// Records latency samples for reads, which are served on the connection's own thread. They began at `began_ms`.
-    fn measure_reads(&self, began_ms: u64, reads: u64) {
+    /// Records latency samples for reads, which are served on the connection's own thread. They began at `began_at`.
+    fn measure_reads(&self, began_at: time::Instant, reads: u64) {
         let (metrics, now) = (&self.context.throttles.metrics, self.context.clock.now());
         metrics.sample(BasicSummary::read_commit_proc_issued, reads);
-        metrics.observe(AdvancedSummary::read_final_proc_time_ms, now.steady_ms.saturating_sub(began_ms) / reads);
+        metrics.observe(AdvancedSummary::read_final_proc_time_ms, now.since(began_at).0 / reads);
     }
 
     /// Passes the connect request on to the event loop, unless it is refused. Returns whether the server has one more client.
-    fn request_session(&self, frame: &[u8], now_ms: u64) -> bool {
+    fn request_session(&self, frame: &[u8], now: time::Instant) -> bool {
         let (connections, database) = (&self.context.connections, &*self.context.database.read());
         let is_action = is_operator_action(self.connection.lock().identities());
         let is_serving = self.context.serving.load(Relaxed)
             && self.context.throttles.metrics.settings.admits(SettingsZnode::zxid_in(database.tree()), is_action);
         let has_seat = !connections.is_surplus(self.connection.id)
-            || is_serving && connections.seat(&self.connection, database, frame, now_ms);
+            || is_serving && connections.seat(&self.connection, database, frame, now);
         let state = &mut *self.connection.lock();
         let is_client = !is_own_connection(&self.connection);
         let admit = |session| {
-            if is_client && !connections.drain.admits(session, now_ms) {
+            if is_client && !connections.drain.admits(session, now) {
                 return false;
             }
-            let admitted = is_action || self.context.throttles.admit(session, now_ms, fastrand::f64());
+            let admitted = is_action || self.context.throttles.admit(session, now, fastrand::f64());
             if !admitted {
                 connections.rejected.fetch_add(1, Relaxed);
             }

@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
@@ -21,6 +21,7 @@ use crate::net::ensemble_addresses::EnsembleAddresses;
 use crate::replication::peer::Input;
 use crate::replication::zab::{FromLearnerDecoder, LearnerInfo, Packet};
 use crate::security::tls::Stream;
+use crate::security::wall_clock;
 use crate::sockets::listen::listen_for_servers;
 use crate::wire::ids::{LinkId, Sid};
 
@@ -184,8 +185,8 @@ fn register_traffic(
     from: SocketAddr,
     unsent: &Arc<AtomicUsize>,
 ) -> KnownLearner {
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
-    let observer = is_observer.then(|| Arc::new(ObserverConnection::new(from, now_ms, Arc::clone(unsent))));
+    let established_at = wall_clock();
+    let observer = is_observer.then(|| Arc::new(ObserverConnection::new(from, established_at, Arc::clone(unsent))));
     metrics.observer.lock().clone_from(&observer);
     KnownLearner { metrics, observer, snapshot_sent: 0.into() }
 }

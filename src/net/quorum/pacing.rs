@@ -9,17 +9,18 @@ use std::collections::BTreeMap;
 use crate::backoff::Backoff;
 use crate::replication::peer::Input;
 use crate::replication::zab::Packet;
+use crate::time::{Instant, Millis};
 use crate::wire::ids::{LinkId, Zxid};
 
-/// An ACK is delayed at most this long, ms.
-const DELAY_MS_MAX: u64 = 1000;
+/// An ACK is delayed at most this long.
+const DELAY_MAX: Millis = Millis(1000);
 /// After this many of the longest delays, the follower is too slow to wait for.
 const LONG_DELAYS_MAX: u32 = 5;
-/// How long the follower may take to store the snapshot and to catch up, ms.
-const CATCH_UP_MS: u64 = 5000;
-/// The time between two paced transfers, ms. It doubles after each that fails, up to about an hour.
-const REST_MS: u64 = 15_000;
-const REST_MS_MAX: u64 = 256 * REST_MS;
+/// How long the follower may take to store the snapshot and to catch up.
+const CATCH_UP_TIME: Millis = Millis(5000);
+/// The time between two paced transfers. It doubles after each that fails, up to about an hour.
+const REST: Millis = Millis(15_000);
+const REST_MAX: Millis = Millis(256 * REST.0);
 
 /// How a transfer stands, percent.
 #[derive(Clone, Copy, Debug)]
@@ -34,18 +35,18 @@ pub(super) struct TransferState {
 struct PacedTransfer {
     link: LinkId,
     long_delays: u32,
-    end_ms: Option<u64>,
+    end: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
     has_overflowed: bool,
-    rest_end_ms: Option<u64>,
+    rest_end: Option<Instant>,
     failures: Backoff,
     transfer: Option<PacedTransfer>,
-    /// The last delayed ACK of each follower, and since when there are any, ms.
+    /// The last delayed ACK of each follower, and since when there are any.
     acks: BTreeMap<LinkId, Zxid>,
-    since_ms: u64,
+    since: Instant,
 }
 
 impl Pacing {
@@ -56,10 +57,9 @@ impl Pacing {
 
     /// A follower is sent a snapshot. Returns whether writes are paced for it.
     pub(super) fn begin(&mut self, link: LinkId) -> bool {
-        let is_paced =
-            self.transfer.is_none() && std::mem::take(&mut self.has_overflowed) && self.rest_end_ms.is_none();
+        let is_paced = self.transfer.is_none() && std::mem::take(&mut self.has_overflowed) && self.rest_end.is_none();
         if is_paced {
-            self.transfer = Some(PacedTransfer { link, long_delays: 0, end_ms: None });
+            self.transfer = Some(PacedTransfer { link, long_delays: 0, end: None });
         }
         is_paced
     }
@@ -71,25 +71,25 @@ impl Pacing {
     /// Takes ACKs out of `inputs`, or adds the delayed ones. `state_of` returns `None` for a closed link.
     pub(super) fn apply(
         &mut self,
-        now_ms: u64,
+        now: Instant,
         inputs: &mut Vec<Input>,
         state_of: impl Fn(LinkId) -> Option<TransferState>,
     ) {
-        self.rest_end_ms.take_if(|until_ms| *until_ms <= now_ms);
+        self.rest_end.take_if(|until| *until <= now);
         let Some(transfer) = &mut self.transfer else { return };
         if self.acks.is_empty() {
-            self.since_ms = now_ms;
+            self.since = now;
         }
-        let is_overdue = now_ms >= self.since_ms + DELAY_MS_MAX;
+        let is_overdue = now >= self.since + DELAY_MAX;
         transfer.long_delays += u32::from(is_overdue);
         match state_of(transfer.link).filter(|_| transfer.long_delays < LONG_DELAYS_MAX) {
             None => {
-                self.failures.fail(now_ms);
-                self.end(now_ms);
+                self.failures.fail(now);
+                self.end(now);
             }
-            Some(state) if state.sent >= 100 && *transfer.end_ms.get_or_insert(now_ms + CATCH_UP_MS) <= now_ms => {
+            Some(state) if state.sent >= 100 && *transfer.end.get_or_insert(now + CATCH_UP_TIME) <= now => {
                 self.failures = Backoff::NONE;
-                self.end(now_ms);
+                self.end(now);
             }
             // The rest of the queue is for the writes that follow each release.
             Some(state) if state.queued > 10 + state.sent / 2 && !is_overdue => return self.take_acks(inputs),
@@ -99,8 +99,8 @@ impl Pacing {
         inputs.splice(..0, acks.map(|(link, zxid)| Input::FromLearner(link, vec![Packet::Ack(zxid)])));
     }
 
-    fn end(&mut self, now_ms: u64) {
-        (self.transfer, self.rest_end_ms) = (None, Some(now_ms + self.failures.grow(REST_MS, REST_MS_MAX)));
+    fn end(&mut self, now: Instant) {
+        (self.transfer, self.rest_end) = (None, Some(now + self.failures.grow(REST, REST_MAX)));
     }
 
     fn take_acks(&mut self, inputs: &mut [Input]) {
@@ -128,10 +128,10 @@ mod tests {
     }
 
     /// The counters of the ACKs that reach the leader when those with `counters` arrive.
-    fn passed(pacing: &mut Pacing, now_ms: u64, (sent, queued): (u64, u64), counters: &[u32]) -> Vec<u32> {
+    fn passed(pacing: &mut Pacing, millis: u64, (sent, queued): (u64, u64), counters: &[u32]) -> Vec<u32> {
         let acks = counters.iter().map(|counter| Packet::Ack(Zxid::new(1, *counter)));
         let mut inputs = vec![Input::FromLearner(LinkId(2), acks.collect())];
-        pacing.apply(now_ms, &mut inputs, |_| Some(TransferState { sent, queued }));
+        pacing.apply(Instant::from_millis(millis), &mut inputs, |_| Some(TransferState { sent, queued }));
         let packets = inputs
             .into_iter()
             .flat_map(|input| if let Input::FromLearner(_, packets) = input { packets } else { Vec::new() });
@@ -153,18 +153,18 @@ mod tests {
         assert_eq!(passed(&mut pacing, 10, (10, 30), &[2, 0, 3]), [0]);
         assert_eq!(passed(&mut pacing, 20, (50, 30), &[4]), [3, 4]);
         assert_eq!(passed(&mut pacing, 30, (100, 30), &[5]), [5]);
-        assert_eq!(passed(&mut pacing, 30 + CATCH_UP_MS, (100, 99), &[6]), [6]);
+        assert_eq!(passed(&mut pacing, 30 + CATCH_UP_TIME.0, (100, 99), &[6]), [6]);
     }
 
     #[test]
     fn a_follower_that_is_too_slow_delays_writes_briefly_and_ever_more_rarely() {
-        let (mut pacing, mut attempts, mut waited_ms, mut delayed_ms) = (Pacing::default(), 0, 0, 0);
-        for now_ms in (0..3_600_000).step_by(100) {
+        let (mut pacing, mut attempts, mut waited, mut delayed) = (Pacing::default(), 0, 0, 0);
+        for millis in (0..3_600_000).step_by(100) {
             attempts += u32::from(begin_after_overflow(&mut pacing));
-            let waits = passed(&mut pacing, now_ms, (0, 99), &[1]).is_empty();
-            (waited_ms, delayed_ms) = if waits { (waited_ms + 100, delayed_ms + 100) } else { (0, delayed_ms) };
-            assert!(waited_ms <= 1000);
+            let waits = passed(&mut pacing, millis, (0, 99), &[1]).is_empty();
+            (waited, delayed) = if waits { (waited + 100, delayed + 100) } else { (0, delayed) };
+            assert!(waited <= 1000);
         }
-        assert_eq!((attempts, delayed_ms), (7, 35_000));
+        assert_eq!((attempts, delayed), (7, 35_000));
     }
 }

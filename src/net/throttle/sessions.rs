@@ -2,6 +2,7 @@
 //! time.
 
 use crate::config::{Config, ThrottleConfig};
+use crate::time::{Instant, Millis};
 
 #[derive(Debug)]
 pub(super) struct TokenBucket {
@@ -11,10 +12,10 @@ pub(super) struct TokenBucket {
     /// Whether new sessions are local ones.
     has_local_sessions: bool,
     tokens: u32,
-    filled_ms: u64,
+    filled_at: Instant,
     drop_chance: f64,
     /// When `drop_chance` was last adjusted.
-    adjusted_ms: u64,
+    adjusted_at: Instant,
 }
 
 impl TokenBucket {
@@ -27,9 +28,9 @@ impl TokenBucket {
             tokens_max,
             has_local_sessions,
             tokens: tokens_max,
-            filled_ms: 0,
+            filled_at: Instant::ORIGIN,
             drop_chance: 0.0,
-            adjusted_ms: 0,
+            adjusted_at: Instant::ORIGIN,
         }
     }
 
@@ -41,13 +42,13 @@ impl TokenBucket {
     }
 
     /// Takes the tokens for a session; false if the client is refused.
-    pub(super) fn take(&mut self, is_new_session: bool, now_ms: u64, dice: f64) -> bool {
+    pub(super) fn take(&mut self, is_new_session: bool, now: Instant, dice: f64) -> bool {
         if self.tokens_max == 0 {
             return true;
         }
-        self.fill(now_ms);
+        self.fill(now);
         if let Some(freeze_ms) = self.config.freeze_ms
-            && self.is_dropped(freeze_ms, now_ms, dice)
+            && self.is_dropped(Millis(freeze_ms), now, dice)
         {
             return false;
         }
@@ -62,28 +63,28 @@ impl TokenBucket {
         left.is_some()
     }
 
-    fn fill(&mut self, now_ms: u64) {
+    fn fill(&mut self, now: Instant) {
         let config = &self.config;
-        let passed_ms = now_ms.saturating_sub(self.filled_ms);
-        if passed_ms > config.fill_ms {
-            let added = passed_ms.saturating_mul(config.fill_count.saturating_mul(config.weights().global).into())
+        let passed = now.since(self.filled_at);
+        if passed > Millis(config.fill_ms) {
+            let added = passed.0.saturating_mul(config.fill_count.saturating_mul(config.weights().global).into())
                 / config.fill_ms.max(1);
             let tokens = u64::from(self.tokens).saturating_add(added).min(self.tokens_max.into());
             self.tokens = u32::try_from(tokens).unwrap_or(self.tokens_max);
-            self.filled_ms = now_ms;
+            self.filled_at = now;
         }
     }
 
     /// Adjusts the drop probability if that is due, and decides whether to drop this client.
-    fn is_dropped(&mut self, freeze_ms: u64, now_ms: u64, dice: f64) -> bool {
+    fn is_dropped(&mut self, freeze: Millis, now: Instant, dice: f64) -> bool {
         let config = &self.config;
-        if now_ms.saturating_sub(self.adjusted_ms) > freeze_ms {
+        if now.since(self.adjusted_at) > freeze {
             if self.tokens == 0 {
                 self.drop_chance = (self.drop_chance + config.drop_increase).min(1.0);
             } else if f64::from(self.missing()) <= (f64::from(self.tokens_max) * config.decrease_ratio).round() {
                 self.drop_chance = (self.drop_chance - config.drop_decrease).max(0.0);
             }
-            self.adjusted_ms = now_ms;
+            self.adjusted_at = now;
         }
         dice < self.drop_chance
     }

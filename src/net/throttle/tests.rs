@@ -1,5 +1,6 @@
 use super::*;
 use crate::config::ThrottleConfig;
+use crate::time::Instant;
 
 fn rules() -> ThrottleConfig {
     ThrottleConfig {
@@ -21,7 +22,7 @@ fn throttles(throttle: ThrottleConfig) -> Throttles {
 #[test]
 fn sessions_take_tokens_that_come_back_with_time() {
     let throttles = throttles(rules());
-    let ask = |session, now_ms| throttles.admit(SessionId(session), now_ms, 0.0);
+    let ask = |session, millis| throttles.admit(SessionId(session), Instant::from_millis(millis), 0.0);
     assert!(ask(0, 1) && ask(0, 1), "the bucket is full at first");
     assert!(!ask(0, 5) && !ask(0, 10), "then it is empty");
     assert!(ask(0, 11) && !ask(0, 12), "one token was added");
@@ -35,7 +36,7 @@ fn sessions_take_tokens_that_come_back_with_time() {
 #[test]
 fn an_empty_bucket_raises_the_chance_to_be_refused() {
     let throttles = throttles(ThrottleConfig { freeze_ms: Some(0), ..rules() });
-    let ask = |now_ms, dice| throttles.admit(SessionId::NONE, now_ms, dice);
+    let ask = |millis, dice| throttles.admit(SessionId::NONE, Instant::from_millis(millis), dice);
     assert!(ask(1, 0.0) && ask(2, 0.0), "the chance is 0 while there are tokens");
     assert!(!ask(3, 0.9));
     assert!((throttles.drop_chance() - 0.5).abs() < 1e-9);
@@ -47,5 +48,5 @@ fn an_empty_bucket_raises_the_chance_to_be_refused() {
 #[test]
 fn without_a_limit_all_sessions_are_admitted() {
     let throttles = throttles(ThrottleConfig { tokens: 0, ..rules() });
-    assert!((0..1000).all(|_| throttles.admit(SessionId::NONE, 1, 0.0)));
+    assert!((0..1000).all(|_| throttles.admit(SessionId::NONE, Instant::from_millis(1), 0.0)));
 }

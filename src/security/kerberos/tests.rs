@@ -13,11 +13,12 @@ use super::*;
 use crate::security::CacheLocation;
 use crate::security::kerberos_files::tests::conf;
 use crate::sockets::srv::tests::udp_and_tcp;
+use crate::time::{Millis, WallTime};
 use crate::wire::kerberos::EncryptionType;
 use crate::wire::kerberos::kdc_tests::{cache_file, error, grant, is_login};
 use crate::wire::kerberos::tests::{Service, principal};
 
-const HOUR_MS: i64 = 3_600_000;
+const HOUR: Millis = Millis(3_600_000);
 const ONLY_TCP: &str = "udp_preference_limit = 1";
 
 /// What a KDC does with a request.
@@ -55,10 +56,10 @@ impl MockKdc {
                 false => message,
             };
             match react(request, is_tcp) {
-                Reaction::Serve => (frame(grant(request, now_ms())), false),
+                Reaction::Serve => (frame(grant(request, wall_clock())), false),
                 Reaction::Ignore => (Vec::new(), true),
                 Reaction::Send(message) => (frame(message), false),
-                Reaction::Half { closes } => (frame(grant(request, now_ms()))[..50].to_vec(), !closes),
+                Reaction::Half { closes } => (frame(grant(request, wall_clock()))[..50].to_vec(), !closes),
             }
         };
         tokio::spawn(async move {
@@ -109,8 +110,8 @@ impl Home {
         home
     }
 
-    fn kinit(&self, client: &str, wall_ms: i64) {
-        fs::write(self.0.path().join("cache"), cache_file(4, client, wall_ms)).unwrap();
+    fn kinit(&self, client: &str, wall: WallTime) {
+        fs::write(self.0.path().join("cache"), cache_file(4, client, wall)).unwrap();
     }
 
     fn cache(&self) -> CacheLocation {
@@ -246,7 +247,7 @@ async fn a_refused_tgt_is_replaced() {
     })
     .await;
     let home = Home::new();
-    home.kinit("bob", now_ms());
+    home.kinit("bob", wall_clock());
     let login = home.login("", &kdc.line());
     login.service_ticket(&service()).await.expect("the keytab replaces the TGT of the cache");
     IS_REVOKED.store(true, SeqCst);
@@ -257,7 +258,7 @@ async fn a_refused_tgt_is_replaced() {
 async fn the_keytab_is_used_unless_the_cache_has_a_fresh_tgt_of_the_principal() {
     for (owner, age_hours, requests) in [("bob", 0, 1), ("admin", 0, 3), ("BOB", 0, 3), ("bob", 9, 3), ("bob", 11, 3)] {
         let (home, kdc) = (Home::new(), MockKdc::always(Reaction::Serve).await);
-        home.kinit(owner, now_ms() - age_hours * HOUR_MS);
+        home.kinit(owner, wall_clock() - age_hours * HOUR);
         let ticket = home.login(ONLY_TCP, &kdc.line()).service_ticket(&service()).await.unwrap();
         assert_eq!((ticket.client, kdc.requests()), (principal("bob"), requests), "{owner}, {age_hours} h");
     }
@@ -268,8 +269,8 @@ async fn a_later_kinit_does_not_change_who_a_client_is() {
     let (home, kdc) = (Home::new(), MockKdc::always(Reaction::Serve).await);
     let login = login_with(KerberosCredentials::Cache { cache: home.cache(), client: None }, "", &kdc.line());
     assert!(login.service_ticket(&service()).await.unwrap_err().to_string().ends_with("run kinit"));
-    home.kinit("bob", now_ms() - 9 * HOUR_MS);
+    home.kinit("bob", wall_clock() - 9 * HOUR);
     login.on_accepted(&service(), &login.service_ticket(&service()).await.unwrap());
-    home.kinit("admin", now_ms());
+    home.kinit("admin", wall_clock());
     assert_eq!(login.service_ticket(&principal("zookeeper/zk2")).await.unwrap().client, principal("bob"));
 }

@@ -32,7 +32,7 @@ fn long_line(info: &ConnectionInfo) -> String {
     if let Some(session) = info.session {
         let counts = &info.statistics;
         let op = counts.last_op.map_or("NA", crate::wire::proto::OpCode::abbreviation);
-        let _ = write!(out, ",sid={session},lop={op},est={},to={}", info.established_ms, info.timeout_ms);
+        let _ = write!(out, ",sid={session},lop={op},est={},to={}", info.established_at, info.timeout);
         if counts.last_cxid >= 0 {
             let _ = write!(out, ",lcxid={:#x}", counts.last_cxid);
         }
@@ -41,7 +41,7 @@ fn long_line(info: &ConnectionInfo) -> String {
             out,
             ",lzxid={:#x},lresp={},llat={},minlat={},avglat={mean},maxlat={}",
             counts.last_zxid,
-            counts.last_response_ms,
+            counts.last_response_at,
             counts.last_latency_ms,
             counts.min_latency_ms,
             counts.max_latency_ms
@@ -73,15 +73,15 @@ fn object(view: &ServerView, info: &ConnectionInfo, details: bool) -> Json {
     ];
     if details {
         let timeout_ms =
-            if info.session.is_some() { i64::from(info.timeout_ms) } else { view.settings.get().sessionless_ms as i64 };
+            if info.session.is_some() { i64::from(info.timeout.0) } else { view.settings.get().sessionless_ms as i64 };
         fields.extend([
             field("session_id", info.session.map_or(0, |session| session.0)),
             field("last_operation", counts.last_op.map_or(Json::Null, |op| op.abbreviation().into())),
-            field("established", info.established_ms),
+            field("established", info.established_at.unix_millis()),
             field("session_timeout", timeout_ms),
             field("last_cxid", counts.last_cxid),
             field("last_zxid", counts.last_zxid),
-            field("last_response_time", counts.last_response_ms),
+            field("last_response_time", counts.last_response_at.as_millis()),
             field("last_latency", u64::from(counts.last_latency_ms)),
             field("min_latency", u64::from(counts.min_latency_ms)),
             field("avg_latency", mean_ms(info)),

@@ -14,7 +14,7 @@ pub(super) fn own_state(view: &ServerView) -> MemberState {
     MemberState {
         mode: role_status.mode,
         serves: role_status.serves,
-        hangs: view.metrics.pulse.hangs(view.clock.now().steady_ms).is_some(),
+        hangs: view.metrics.pulse.hangs(view.clock.now().instant).is_some(),
         disk_full: view.metrics.pulse.disk_is_full(),
         draining: drain != DrainPhase::Off,
         drain_paused: drain == DrainPhase::Paused,
@@ -32,7 +32,7 @@ pub(super) struct Checks {
 impl Checks {
     /// Should the server be restarted? `view` is `None` while the server loads its data; then it should not.
     pub(super) fn live(view: Option<&ServerView>) -> Self {
-        let result = view.and_then(|view| view.metrics.pulse.hangs(view.clock.now().steady_ms)).map_or(Ok(()), Err);
+        let result = view.and_then(|view| view.metrics.pulse.hangs(view.clock.now().instant)).map_or(Ok(()), Err);
         Self { name: "livez", results: vec![("progress", result)] }
     }
 
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn a_member_that_loads_or_looks_for_a_leader_lives_and_is_not_ready() {
         let looking = member_view(Mode::Looking, None);
-        looking.metrics.pulse.beat(looking.clock.now().steady_ms, false, 0);
+        looking.metrics.pulse.beat(looking.clock.now().instant, false, 0);
         let text = "[+]progress ok\n[+]data ok\n[-]quorum failed: the server is looking for a leader\n[+]disk ok\n\
                     readyz check failed\n";
         assert_eq!(
@@ -97,7 +97,7 @@ mod tests {
         );
         assert!(Checks::live(None).passed() && !Checks::ready(None).passed());
         let follower = member_view(Mode::Follower, None);
-        follower.metrics.pulse.beat(follower.clock.now().steady_ms, false, 0);
+        follower.metrics.pulse.beat(follower.clock.now().instant, false, 0);
         assert_eq!(Checks::ready(Some(&follower)).text(true).lines().last(), Some("readyz check passed"));
     }
 }

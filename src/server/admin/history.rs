@@ -10,14 +10,15 @@ use super::view::ServerView;
 use crate::database::watch::WatchTable;
 use crate::metrics::BasicSummary;
 use crate::server::recent_events::recent_events;
+use crate::time::{Millis, Now, WallTime};
 
 /// The time between two samples. They are taken at its multiples on the wall clock, so that those of all members line up.
 pub(super) const STEP: Duration = Duration::from_secs(10);
 const STEP_MS: u64 = STEP.as_millis() as u64;
 const SAMPLES_MAX: usize = 360;
 const SAMPLES_OF_A_MINUTE: usize = 6;
-/// Rates over a shorter time are mostly noise, ms.
-const RATE_MS_MIN: u64 = 2000;
+/// Rates over a shorter time are mostly noise.
+const RATE_SPAN_MIN: Millis = Millis(2000);
 
 /// Samples of a server, the newest last.
 #[derive(Debug, Default)]
@@ -28,8 +29,7 @@ pub struct MetricHistory {
 /// The state at one time. Durations are sums since the server's start, or since the last `srst`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct HistorySample {
-    wall_ms: u64,
-    steady_ms: u64,
+    at: Now,
     /// Also counts the requests: unlike the count of packets, it is not reset by an election.
     latencies: Times,
     flushes: Times,
@@ -48,8 +48,7 @@ impl HistorySample {
         let (clients, outstanding) = (view.connections.num_clients(), view.outstanding());
         let database = view.database.read();
         Self {
-            wall_ms: u64::try_from(now.wall_ms).unwrap_or_default(),
-            steady_ms: now.steady_ms,
+            at: now,
             latencies: Times::from(view.statistics.latencies()),
             flushes: Times::from((flushes.count(), flushes.sum())),
             event_loop_busy: view.event_loop.busy_time(),
@@ -62,22 +61,27 @@ impl HistorySample {
         }
     }
 
+    /// The wall-clock time, in ms since the Unix epoch.
+    fn unix_millis(&self) -> u64 {
+        self.at.wall.since(WallTime::UNIX_EPOCH).0
+    }
+
     /// The number of the step that is nearest to its time.
-    const fn step(&self) -> u64 {
-        (self.wall_ms + STEP_MS / 2) / STEP_MS
+    fn step(&self) -> u64 {
+        (self.unix_millis() + STEP_MS / 2) / STEP_MS
     }
 
     /// The figures of the charts, by name. Rates and means are those since `before`; `None` is "not known".
     fn figures(&self, before: &Self) -> [(&'static str, Option<f64>); 10] {
-        let ms = self.steady_ms.saturating_sub(before.steady_ms);
-        let requests = self.latencies.count.checked_sub(before.latencies.count).filter(|_| ms >= RATE_MS_MIN);
+        let span = self.at.since(before.at.instant);
+        let requests = self.latencies.count.checked_sub(before.latencies.count).filter(|_| span >= RATE_SPAN_MIN);
         let busy = self.event_loop_busy.saturating_sub(before.event_loop_busy);
         let rounded = |value: f64| (value * 100.0).round() / 100.0;
         [
-            ("requests", requests.map(|requests| rounded(requests as f64 * 1000.0 / ms as f64))),
+            ("requests", requests.map(|requests| rounded(requests as f64 * 1000.0 / span.0 as f64))),
             ("latency_ms", self.latencies.mean_since(before.latencies).map(rounded)),
             ("flush_ms", self.flushes.mean_since(before.flushes).map(rounded)),
-            ("event_loop_percent", (ms >= RATE_MS_MIN).then(|| busy_percent(busy, ms) as f64)),
+            ("event_loop_percent", (span >= RATE_SPAN_MIN).then(|| busy_percent(busy, span) as f64)),
             ("clients", Some(self.clients as f64)),
             ("outstanding", Some(self.outstanding as f64)),
             ("sessions", Some(self.sessions as f64)),
@@ -88,9 +92,9 @@ impl HistorySample {
     }
 }
 
-/// Which part of `ms` the event loop was busy. Work is counted when it ends, so it can have begun earlier.
-pub(super) fn busy_percent(busy: Duration, ms: u64) -> u64 {
-    (busy.as_millis() * 100 / u128::from(ms.max(1))).min(100) as u64
+/// Which part of `span` the event loop was busy. Work is counted when it ends, so it can have begun earlier.
+pub(super) fn busy_percent(busy: Duration, span: Millis) -> u64 {
+    (busy.as_millis() * 100 / u128::from(span.0.max(1))).min(100) as u64
 }
 
 /// How many durations were measured, and their sum in ms.
@@ -166,7 +170,7 @@ impl MetricHistory {
     /// The figures of the last few seconds before `now`.
     fn current(&self, now: &HistorySample) -> BTreeMap<&'static str, Option<f64>> {
         let samples = self.samples.lock();
-        let before = samples.iter().rev().find(|sample| sample.steady_ms + RATE_MS_MIN <= now.steady_ms);
+        let before = samples.iter().rev().find(|sample| now.at.since(sample.at.instant) >= RATE_SPAN_MIN);
         now.figures(before.unwrap_or(now)).into_iter().collect()
     }
 }
@@ -174,9 +178,9 @@ impl MetricHistory {
 /// The response of the route `history`: the last hour, the current figures and the recent events of this server.
 pub(super) fn report(view: &ServerView) -> Value {
     let now = HistorySample::take(view);
-    let last = now.wall_ms / STEP_MS;
+    let last = now.unix_millis() / STEP_MS;
     json!({
-        "now_ms": now.wall_ms,
+        "now_ms": now.unix_millis(),
         "step_seconds": STEP.as_secs(),
         "end_ms": last * STEP_MS,
         "series": view.history.series(last),
@@ -188,12 +192,15 @@ pub(super) fn report(view: &ServerView) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::time::Instant;
 
     fn sample(step: u64) -> HistorySample {
         let times = |ms| Times { count: step * 500, sum_ms: step * 500 * ms };
         HistorySample {
-            wall_ms: step * STEP_MS + 3,
-            steady_ms: step * STEP_MS,
+            at: Now {
+                instant: Instant::from_millis(step * STEP_MS),
+                wall: WallTime::UNIX_EPOCH + Millis(step * STEP_MS + 3),
+            },
             sessions: 3,
             event_loop_busy: STEP / 4 * step as u32,
             latencies: times(2),

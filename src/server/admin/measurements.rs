@@ -91,8 +91,8 @@ fn put_quorum(view: &ServerView, role_status: &RoleStatus, report: &PeerCounters
     put("synced_non_voting_followers", synced(|learner| !learner.observer && !learner.voter));
     put("synced_observers", synced(|learner| learner.observer));
     put("pending_syncs", report.pending_syncs);
-    let uptime_ms = view.clock.now().steady_ms.saturating_sub(role_status.since_ms);
-    gauges.push(("leader_uptime", Some(uptime_ms.into())));
+    let uptime = view.clock.now().since(role_status.serving_since);
+    gauges.push(("leader_uptime", Some(uptime.0.into())));
     let [last, min, max] = proposal_bytes(report);
     for (name, bytes) in [("last_proposal_size", last), ("min_proposal_size", min), ("max_proposal_size", max)] {
         gauges.push((name, Some(bytes.into())));
@@ -157,7 +157,7 @@ fn gauges(view: &ServerView, report: &PeerCounters) -> Vec<Gauge> {
         ("approximate_data_size", bytes.into()),
         ("open_file_descriptor_count", descriptors().into()),
         ("local_sessions", report.local_sessions.into()),
-        ("uptime", view.uptime_ms().into()),
+        ("uptime", view.uptime().0.into()),
         ("max_latency", latency.max_ms.into()),
         ("outstanding_tls_handshake", view.connections.handshakes.load(Relaxed).into()),
         ("min_client_response_size", min.into()),

@@ -14,7 +14,8 @@ use crate::config::{HostPort, ServerSpec};
 use crate::metrics::Warning;
 use crate::replication::peer::{Input, MemberCard, RoleStatus};
 use crate::replication::zab::{Ensemble, Membership};
-use crate::wire::ids::{Now, Sid};
+use crate::time::Now;
+use crate::wire::ids::Sid;
 
 pub(super) fn info(view: &ServerView, reader: PathReader<'_>) -> String {
     let mut info = member_info(view, reader);
@@ -48,13 +49,13 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     let (warnings, without_paths) = (texts(reader), texts(PathReader::Outsider));
     let recent = view.history.last_minute();
     let space = disk_space(&view.info.log_dir);
-    let Now { steady_ms: now_ms, wall_ms } = view.clock.now();
-    let backup = view.backup.end(wall_ms).map(|end| LastBackup {
-        age_seconds: u64::try_from(wall_ms.saturating_sub(end.time_ms) / 1000).unwrap_or_default(),
-        zxid: end.zxid.to_string(),
-    });
+    let Now { instant: now, wall } = view.clock.now();
+    let backup = view
+        .backup
+        .end(wall)
+        .map(|end| LastBackup { age_seconds: wall.since(end.time()).as_secs(), zxid: end.zxid.to_string() });
     let is_member = |sid| role_status.membership.as_ref().is_some_and(|members| members.server(sid).is_some());
-    let mut notices: Vec<_> = view.certificates.iter().flat_map(|tls| tls.notices(wall_ms / 1000)).collect();
+    let mut notices: Vec<_> = view.certificates.iter().flat_map(|tls| tls.notices(wall.unix_seconds())).collect();
     notices.extend(view.metrics.files.notice());
     notices.extend(view.metrics.connected_learners.notice(is_member));
     if view.settings.get().unknown_security_keys().next().is_some() {
@@ -90,9 +91,9 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         disk_full: state.disk_full,
         lacks_inodes,
         unsaved_members: view.metrics.files.outdated_members(),
-        uptime_seconds: now_ms.saturating_sub(view.info.started_ms) / 1000,
+        uptime_seconds: now.since(view.info.started_at).as_secs(),
         version: concat!("zkd ", env!("CARGO_PKG_VERSION")).to_owned(),
-        hangs: view.metrics.pulse.hangs(now_ms),
+        hangs: view.metrics.pulse.hangs(now),
         warnings_without_paths: Some(without_paths).filter(|texts| *texts != warnings),
         warnings,
         // The peer would blame a lack of space.

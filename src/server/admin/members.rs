@@ -142,7 +142,7 @@ fn observer(view: &ServerView, sid: Option<Sid>) -> Json {
     Json::Object(vec![
         field("remote_socket_address", format!("/{}", super::connections::socket_address(connection.address))),
         sid,
-        field("established", connection.established_ms),
+        field("established", connection.established_at.unix_millis()),
         field("queued_packets", queued.saturating_sub(sent)),
         field("queued_packets_size", connection.unsent_bytes.load(Relaxed)),
         field("packets_received", connection.packets_received.load(Relaxed)),

@@ -151,13 +151,13 @@ fn samples_of<const N: usize>(values: &Summary, fractions: [f64; N]) -> Vec<Prom
 fn process(view: &ServerView) -> Vec<MetricFamily> {
     let family = |name, kind, help, value| MetricFamily { help, ..MetricFamily::single(name, kind, value) };
     let now = view.clock.now();
-    let started_ms = now.wall_ms - (now.steady_ms.saturating_sub(view.info.started_ms)) as i64;
+    let started_at = now.wall - now.since(view.info.started_at);
     let mut families = vec![
         family(
             "process_start_time_seconds",
             "gauge",
             "Start time of the process since unix epoch in seconds.",
-            started_ms as f64 / 1000.0,
+            started_at.unix_millis() as f64 / 1000.0,
         ),
         family("process_open_fds", "gauge", "Number of open file descriptors.", descriptors() as f64),
         family("process_max_fds", "gauge", "Maximum number of open file descriptors.", descriptors_max() as f64),

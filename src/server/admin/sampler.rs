@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use super::history::{HistorySample, STEP};
 use super::view::ServerView;
 use crate::metrics::AdvancedSummary;
+use crate::time::WallTime;
 
 /// If this thread wakes up at least this late, the whole process or its machine has probably been paused.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -23,7 +24,7 @@ pub fn start_history(view: ServerView) -> io::Result<()> {
         loop {
             for _ in 0..SAMPLES_OF_A_PERIOD {
                 view.history.add(HistorySample::take(&view));
-                let (began, wait) = (Instant::now(), until_next_step(view.clock.now().wall_ms));
+                let (began, wait) = (Instant::now(), until_next_step(view.clock.now().wall));
                 thread::sleep(wait);
                 let late = began.elapsed().saturating_sub(wait);
                 if late >= PAUSE_MIN {
@@ -40,9 +41,9 @@ pub fn start_history(view: ServerView) -> io::Result<()> {
 
 /// The time until the next multiple of [`STEP`] on the wall clock. The clock may be a little behind the sleep that has just ended,
 /// so a multiple that is very near is skipped.
-fn until_next_step(wall_ms: i64) -> Duration {
+fn until_next_step(wall: WallTime) -> Duration {
     const NEAR: Duration = Duration::from_millis(100);
-    let passed = Duration::from_millis(wall_ms.unsigned_abs() % STEP.as_millis() as u64);
+    let passed = Duration::from_millis(wall.unix_millis().unsigned_abs() % STEP.as_millis() as u64);
     let left = STEP.saturating_sub(passed);
     if left < NEAR { left + STEP } else { left }
 }

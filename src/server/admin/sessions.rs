@@ -12,7 +12,8 @@ use super::sliced::{ENTRIES_AT_ONCE, ReportWriter, SortedBatches};
 use super::view::ServerView;
 use crate::database::tree::EphemeralRank;
 use crate::replication::peer::{ExpirySets, Mode};
-use crate::wire::ids::{Now, SessionId};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::SessionId;
 
 pub(super) async fn dump(view: &ServerView, out: &mut ReportWriter) {
     let now = view.clock.now();
@@ -54,7 +55,7 @@ pub(super) async fn fields(view: &ServerView, out: &mut ReportWriter) {
     out.close();
 }
 
-async fn put_sets(kind: &str, sets: BTreeMap<u64, Vec<SessionId>>, now: Now, out: &mut ReportWriter) {
+async fn put_sets(kind: &str, sets: BTreeMap<Instant, Vec<SessionId>>, now: Now, out: &mut ReportWriter) {
     let sessions: usize = sets.values().map(Vec::len).sum();
     out.line(format_args!("{kind}Session Sets ({})/({sessions}):", sets.len()));
     for (due, ids) in sets {
@@ -68,10 +69,10 @@ async fn put_global_sessions(view: &ServerView, out: &mut ReportWriter) {
     let mut sessions = Vec::new();
     // A read-only server has no global sessions.
     if view.mode() != Mode::ReadOnly {
-        sessions.extend(view.database.read().sessions().iter().map(|(id, timeout_ms)| (*id, *timeout_ms)));
+        sessions.extend(view.database.read().sessions().iter().map(|(id, timeout)| (*id, *timeout)));
     }
     out.line(format_args!("Global Sessions({}):", sessions.len()));
-    out.each(sessions, |out, (id, timeout_ms)| out.line(format_args!("{id}\t{timeout_ms}ms"))).await;
+    out.each(sessions, |out, (id, timeout)| out.line(format_args!("{id}\t{timeout}ms"))).await;
 }
 
 /// The sessions that own ephemerals, sorted.
@@ -114,18 +115,18 @@ async fn put_ephemerals(
 /// `nio.sessionlessCnxnTimeout`. As in Apache, times are rounded up to a multiple of `nio.sessionlessCnxnTimeout`.
 async fn put_connections(view: &ServerView, out: &mut ReportWriter) {
     let now = view.clock.now();
-    let sessionless_ms = view.settings.get().sessionless_ms.max(1);
-    let mut sets: BTreeMap<u64, Vec<_>> = BTreeMap::new();
+    let sessionless = Millis(view.settings.get().sessionless_ms.max(1));
+    let mut sets: BTreeMap<Instant, Vec<_>> = BTreeMap::new();
     for connection in view.connections.all() {
         let info = connection.info();
         let timeout = match info.session {
-            Some(_) => u64::try_from(info.timeout_ms).unwrap_or(0),
-            None => sessionless_ms,
+            Some(_) => info.timeout.duration(),
+            None => sessionless,
         };
         // Before the first request, the time counts from the start of the connection.
-        let age_ms = u64::try_from(now.wall_ms - info.established_ms).unwrap_or(0);
-        let heard = info.statistics.last_response_ms.max(now.steady_ms.saturating_sub(age_ms));
-        let due = (heard.saturating_add(timeout) / sessionless_ms).saturating_add(1).saturating_mul(sessionless_ms);
+        let age = now.wall.since(info.established_at);
+        let heard_at = info.statistics.last_response_at.max(now.instant - age);
+        let due = (heard_at + timeout).next_tick(sessionless);
         sets.entry(due).or_default().push(connection);
     }
     let connections: usize = sets.values().map(Vec::len).sum();
@@ -141,25 +142,25 @@ async fn put_connections(view: &ServerView, out: &mut ReportWriter) {
 }
 
 /// Prints a time of the steady clock as Java's `Date` does, in the time zone of `TZ` or of the system.
-fn date(now: Now, steady_ms: u64) -> String {
-    date_in(TimeZone::try_system().unwrap_or(TimeZone::UTC), now, steady_ms)
+fn date(now: Now, at: Instant) -> String {
+    date_in(TimeZone::try_system().unwrap_or(TimeZone::UTC), now, at)
 }
 
-fn date_in(zone: TimeZone, now: Now, steady_ms: u64) -> String {
-    let ahead = steady_ms as i64 - now.steady_ms as i64;
-    let time = Timestamp::from_millisecond(now.wall_ms + ahead).unwrap_or(Timestamp::UNIX_EPOCH);
+fn date_in(zone: TimeZone, now: Now, at: Instant) -> String {
+    let time = Timestamp::from_millisecond(now.wall_time_at(at).unix_millis()).unwrap_or(Timestamp::UNIX_EPOCH);
     time.to_zoned(zone).strftime("%a %b %d %H:%M:%S %Z %Y").to_string()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::time::WallTime;
 
     #[test]
     fn times_are_in_the_zone_of_the_system() {
-        let now = Now { steady_ms: 1000, wall_ms: 1_763_797_247_123 };
-        assert_eq!(date_in(TimeZone::UTC, now, 3000), "Sat Nov 22 07:40:49 UTC 2025");
+        let now = Now { instant: Instant::from_millis(1000), wall: WallTime::from_unix_millis(1_763_797_247_123) };
+        assert_eq!(date_in(TimeZone::UTC, now, Instant::from_millis(3000)), "Sat Nov 22 07:40:49 UTC 2025");
         let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("a zone");
-        assert_eq!(date_in(berlin, now, 1000), "Sat Nov 22 08:40:47 CET 2025");
+        assert_eq!(date_in(berlin, now, Instant::from_millis(1000)), "Sat Nov 22 08:40:47 CET 2025");
     }
 }

@@ -111,7 +111,7 @@ fn statistics(view: &ServerView, mode: Mode, zxid: Zxid) -> Fields {
         field("max_latency", latency.max_ms),
         field("min_latency", latency.min_ms),
         field("num_alive_client_connections", view.connections.len()),
-        field("uptime", view.uptime_ms()),
+        field("uptime", view.uptime().0),
         field("auth_failed_count", statistics.auth_failed.load(Relaxed)),
         field("non_mtlsremote_conn_count", view.connections.plain_remote.load(Relaxed)),
         field("non_mtlslocal_conn_count", view.connections.plain_local.load(Relaxed)),

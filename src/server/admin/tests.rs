@@ -12,13 +12,14 @@ use crate::metrics::{AdvancedSummary, Metrics};
 use crate::net::{Clock, Connections, FourLetterWords, Throttles, WordResponse};
 use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus, VoterTooSmall};
 use crate::replication::zab::{Ensemble, Membership};
-use crate::wire::ids::{ConnectionId, Now, SessionId, Sid, Zxid};
+use crate::time::{Instant, Millis, Now, SessionTimeout, WallTime};
+use crate::wire::ids::{ConnectionId, SessionId, Sid, Zxid};
 
 struct StoppedClock;
 
 impl Clock for StoppedClock {
     fn now(&self) -> Now {
-        Now { steady_ms: 100_000, wall_ms: 1_795_333_117_000 }
+        Now { instant: Instant::from_millis(100_000), wall: WallTime::from_unix_millis(1_795_333_117_000) }
     }
 }
 
@@ -52,7 +53,7 @@ fn words(allowed: &str) -> FourLetterCommands {
 
 /// A standalone server with one session.
 fn words_with_session() -> FourLetterCommands {
-    let tracked = Some(BTreeMap::from([(106_000, vec![SessionId(0x1a)])]));
+    let tracked = Some(BTreeMap::from([(Instant::from_millis(106_000), vec![SessionId(0x1a)])]));
     words_of("*", RoleStatus::default(), None, Some(ExpirySets { tracked, local: None }))
 }
 
@@ -93,14 +94,14 @@ pub(super) fn view_of(
     sets: Option<ExpirySets>,
 ) -> ServerView {
     let tree = Tree::new(TreeOptions::default());
-    let sessions = BTreeMap::from([(SessionId(0x1a), 4000)]);
+    let sessions = BTreeMap::from([(SessionId(0x1a), SessionTimeout(4000))]);
     let database = Database::new(tree, sessions, Zxid(0x1f), Arc::new(AuthConfig::default()));
     let info = ServerInfo {
         client_address: None,
         admin_url: None,
         snapshot_dir: "/nowhere/version-2".into(),
         log_dir: "/nowhere/version-2".into(),
-        started_ms: 0,
+        started_at: Instant::ORIGIN,
         client_threads: 1,
         my_id,
     };
@@ -186,7 +187,7 @@ fn answers_have_the_same_lines_as_apaches() {
 #[test]
 fn srst_resets_latencies() {
     let view = view_of("*", RoleStatus::default(), None, None);
-    let reply = |ms| view.statistics.count_reply(9, Some(AdvancedSummary::readlatency), ms);
+    let reply = |ms| view.statistics.count_reply(9, Some(AdvancedSummary::readlatency), Millis(ms));
     let latency = || {
         let latency = view.statistics.latency();
         (latency.min_ms, latency.mean_ms, latency.max_ms)
@@ -311,7 +312,12 @@ fn stmk_needs_a_mask() {
 #[test]
 fn connections_are_shown_as_by_apache() {
     let shown = |address: SocketAddr| {
-        let connection = ClientConnection::new(ConnectionId(1), address, 77, Arc::new(ServerStatistics::default()));
+        let connection = ClientConnection::new(
+            ConnectionId(1),
+            address,
+            WallTime::from_unix_millis(77),
+            Arc::new(ServerStatistics::default()),
+        );
         connections::short_line(&connection.info())
     };
     assert_eq!(shown(([127, 0, 0, 1], 5555).into()), " /127.0.0.1:5555[0](queued=0,recved=0,sent=0");

@@ -11,24 +11,25 @@ use super::path_reader::PathReader;
 use super::top_cache::{ClientCounts, ClientRates, LargeZnodes};
 use super::view::ServerView;
 use crate::database::pipeline::{ClientConnection, ConnectionInfo, RequestStage, SlowRequest};
+use crate::time::{Instant, Millis, WallTime};
 use crate::wire::ids::SessionId;
 
 /// The maximum number of rows in each list.
 const ROWS_MAX: usize = 20;
 /// A scan of the tree releases its lock after this number of znodes, so that writes can proceed.
 const ZNODES_AT_ONCE: usize = 20_000;
-/// The result of a scan of the tree is cached for this time, ms.
-const TREE_AGE_MAX_MS: u64 = 60_000;
-/// The rates of clients are computed from two calls of `top`, if there is at most this time between them, ms.
-const CLIENTS_AGE_MAX_MS: u64 = 60_000;
-/// If there is less time between two calls, the second one returns the rates of the first, ms.
-const CLIENTS_AGE_MIN_MS: u64 = 900;
+/// The result of a scan of the tree is cached for this time.
+const TREE_AGE_MAX: Millis = Millis(60_000);
+/// The rates of clients are computed from two calls of `top`, if there is at most this time between them.
+const CLIENTS_AGE_MAX: Millis = Millis(60_000);
+/// If there is less time between two calls, the second one returns the rates of the first.
+const CLIENTS_AGE_MIN: Millis = Millis(900);
 
 pub(super) fn top(view: &ServerView, reader: PathReader<'_>) -> Fields {
     let shown = |path: &str| reader.shorten(&view.database.read(), path);
-    let now_ms = view.clock.now().steady_ms;
+    let now = view.clock.now().instant;
     let connections = view.connections.all();
-    let busy = view.statistics.activity.busy_paths(ROWS_MAX, now_ms);
+    let busy = view.statistics.activity.busy_paths(ROWS_MAX, now);
     let paths = |rows: Vec<(String, f64, f64)>| {
         let row = |(path, requests, bytes): (String, f64, f64)| {
             object(vec![
@@ -39,11 +40,11 @@ pub(super) fn top(view: &ServerView, reader: PathReader<'_>) -> Fields {
         };
         rows.into_iter().map(row).collect::<Json>()
     };
-    let tree = large_znodes(view, now_ms);
+    let tree = large_znodes(view, now);
     let sizes = |name: &str, rows: &[(u64, String)]| {
         rows.iter().map(|(size, path)| object(vec![field("path", shown(path)), field(name, *size)])).collect::<Json>()
     };
-    let rates = client_rates(view, &connections, now_ms);
+    let rates = client_rates(view, &connections, now);
     vec![
         field("requests", rates.total.map_or(Json::Null, Json::from)),
         field("event_loop_percent", rates.event_loop_percent.map_or(Json::Null, Json::from)),
@@ -79,30 +80,30 @@ fn client(view: &ServerView, connection: &ClientConnection, info: &ConnectionInf
     fields
 }
 
-fn client_rates(view: &ServerView, connections: &[Arc<ClientConnection>], now_ms: u64) -> ClientRates {
+fn client_rates(view: &ServerView, connections: &[Arc<ClientConnection>], now: Instant) -> ClientRates {
     let mut state = view.top.clients.lock();
     if let Some(known) = &*state
-        && now_ms.saturating_sub(known.at_ms) < CLIENTS_AGE_MIN_MS
+        && now.since(known.at) < CLIENTS_AGE_MIN
     {
         return known.rates.clone();
     }
-    let before = state.take().filter(|before| now_ms.saturating_sub(before.at_ms) < CLIENTS_AGE_MAX_MS);
-    let wall_ms = view.clock.now().wall_ms;
+    let before = state.take().filter(|before| now.since(before.at) < CLIENTS_AGE_MAX);
+    let wall = view.clock.now().wall;
     let mut requests = HashMap::with_capacity(connections.len());
     let mut busiest = BinaryHeap::with_capacity(ROWS_MAX + 1);
     for (at, connection) in connections.iter().enumerate() {
         let info = connection.info();
         let counts = (info.statistics.received, info.statistics.sum_latency_ms);
         requests.insert(connection.id, counts);
-        let known = before.as_ref().and_then(|before| Some((before.requests.get(&connection.id)?, before.at_ms)));
+        let known = before.as_ref().and_then(|before| Some((before.requests.get(&connection.id)?, before.at)));
         // For a client that has connected since the last call, use its mean since it connected.
-        let (since, ms) = match known {
-            Some((since, at_ms)) => (*since, now_ms - at_ms),
-            None => ((0, 0), u64::try_from(wall_ms - info.established_ms).unwrap_or_default().max(1000)),
+        let (since, span) = match known {
+            Some((since, at)) => (*since, now.since(at)),
+            None => ((0, 0), wall.since(info.established_at).max(Millis(1000))),
         };
         let (count, latency_ms) = (counts.0.saturating_sub(since.0), counts.1.saturating_sub(since.1));
         let Some(mean_ms) = latency_ms.checked_div(count) else { continue };
-        busiest.push(Reverse((count * 1000 / ms.max(1), mean_ms, at)));
+        busiest.push(Reverse((count * 1000 / span.0.max(1), mean_ms, at)));
         if busiest.len() > ROWS_MAX {
             busiest.pop();
         }
@@ -116,34 +117,33 @@ fn client_rates(view: &ServerView, connections: &[Arc<ClientConnection>], now_ms
     let received = view.statistics.packets_received();
     let event_loop_busy = view.event_loop.busy_time();
     let event_loop_percent = (before.as_ref())
-        .map(|before| busy_percent(event_loop_busy.saturating_sub(before.event_loop_busy), now_ms - before.at_ms));
+        .map(|before| busy_percent(event_loop_busy.saturating_sub(before.event_loop_busy), now.since(before.at)));
     // `stat_reset` sets the count back to zero.
     let total =
-        before.and_then(|before| (received.checked_sub(before.received)? * 1000).checked_div(now_ms - before.at_ms));
+        before.and_then(|before| (received.checked_sub(before.received)? * 1000).checked_div(now.since(before.at).0));
     let rates = ClientRates { busiest: busiest.into_sorted_vec().iter().map(row).collect(), total, event_loop_percent };
-    *state = Some(ClientCounts { at_ms: now_ms, requests, received, event_loop_busy, rates: rates.clone() });
+    *state = Some(ClientCounts { at: now, requests, received, event_loop_busy, rates: rates.clone() });
     rates
 }
 
 fn slow_requests(view: &ServerView, shown: impl Fn(&str) -> String) -> Json {
     let now = view.clock.now();
-    let wall_ms = |at_ms: u64| now.wall_ms - i64::try_from(now.steady_ms.saturating_sub(at_ms)).unwrap_or_default();
     let requests = view.statistics.activity.slow().into_iter().take(ROWS_MAX);
-    requests.map(|request| slow_request(wall_ms(request.at_ms), request, &shown)).collect()
+    requests.map(|request| slow_request(now.wall_time_at(request.at), request, &shown)).collect()
 }
 
-fn slow_request(wall_ms: i64, request: SlowRequest, shown: impl Fn(&str) -> String) -> Json {
+fn slow_request(wall: WallTime, request: SlowRequest, shown: impl Fn(&str) -> String) -> Json {
     let stage = match request.stage {
         RequestStage::Queue => "waiting behind other requests",
         RequestStage::Log => "flushing the transaction log",
         RequestStage::Quorum => "waiting for other servers",
     };
     let mut fields = vec![
-        field("time_ms", wall_ms),
+        field("time_ms", wall.unix_millis()),
         field("operation", format!("{:?}", request.op)),
         field("address", socket_address(request.client)),
         field("session", format!("{:?}", request.session)),
-        field("ms", request.took_ms),
+        field("ms", request.took.0),
         field("stage", stage),
     ];
     fields.extend(request.path.map(|path| field("path", shown(&path))));
@@ -151,10 +151,10 @@ fn slow_request(wall_ms: i64, request: SlowRequest, shown: impl Fn(&str) -> Stri
 }
 
 /// Searches the tree for the largest znodes and the longest lists of children.
-fn large_znodes(view: &ServerView, now_ms: u64) -> Arc<LargeZnodes> {
+fn large_znodes(view: &ServerView, now: Instant) -> Arc<LargeZnodes> {
     let mut known = view.top.tree.lock();
-    if let Some((at_ms, znodes)) = &*known
-        && now_ms.saturating_sub(*at_ms) < TREE_AGE_MAX_MS
+    if let Some((at, znodes)) = &*known
+        && now.since(*at) < TREE_AGE_MAX
     {
         return Arc::clone(znodes);
     }
@@ -167,7 +167,7 @@ fn large_znodes(view: &ServerView, now_ms: u64) -> Arc<LargeZnodes> {
         });
     }
     let znodes = Arc::new(LargeZnodes { largest: largest.sorted(), children: children.sorted() });
-    *known = Some((now_ms, Arc::clone(&znodes)));
+    *known = Some((now, Arc::clone(&znodes)));
     znodes
 }
 

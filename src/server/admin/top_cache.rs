@@ -7,19 +7,20 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::json::Json;
+use crate::time::Instant;
 use crate::wire::ids::ConnectionId;
 
-/// The results of the previous call of `top`. Times are in ms of the steady clock.
+/// The results of the previous call of `top`.
 #[derive(Debug, Default)]
 pub struct TopCache {
     pub(super) clients: Mutex<Option<ClientCounts>>,
     /// The time and the result of the last scan of the tree.
-    pub(super) tree: Mutex<Option<(u64, Arc<LargeZnodes>)>>,
+    pub(super) tree: Mutex<Option<(Instant, Arc<LargeZnodes>)>>,
 }
 
 #[derive(Debug)]
 pub(super) struct ClientCounts {
-    pub(super) at_ms: u64,
+    pub(super) at: Instant,
     /// For each connection, the number of requests and the sum of their latencies in ms.
     pub(super) requests: HashMap<ConnectionId, (u64, u64)>,
     /// The requests of all clients, including those that have disconnected.

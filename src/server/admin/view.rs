@@ -20,6 +20,7 @@ use crate::net::{Clock, Connections, Throttles};
 use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus, VoterTooSmall};
 use crate::replication::zab::Ensemble;
 use crate::security::Tls;
+use crate::time::{Instant, Millis};
 use crate::wire::ids::Sid;
 
 /// What does not change while the server runs.
@@ -33,8 +34,8 @@ pub struct ServerInfo {
     pub snapshot_dir: PathBuf,
     /// `dataLogDir/version-2`.
     pub log_dir: PathBuf,
-    /// When the server started, steady clock, ms.
-    pub started_ms: u64,
+    /// When the server started.
+    pub started_at: Instant,
     /// How many threads serve clients.
     pub client_threads: usize,
     /// `myid`; `None` for a standalone server.
@@ -118,9 +119,9 @@ impl ServerView {
         self.statistics.outstanding.load(Relaxed).max(0)
     }
 
-    /// How long a standalone server has been running, or how long a member has had its role, ms.
-    pub(super) fn uptime_ms(&self) -> u64 {
-        let began_ms = self.info.started_ms.max(self.role_status.read().since_ms);
-        self.clock.now().steady_ms.saturating_sub(began_ms)
+    /// How long a standalone server has been running, or how long a member has had its role.
+    pub(super) fn uptime(&self) -> Millis {
+        let began_at = self.info.started_at.max(self.role_status.read().serving_since);
+        self.clock.now().since(began_at)
     }
 }

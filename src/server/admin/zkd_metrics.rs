@@ -37,8 +37,8 @@ const NAMES: [&str; 14] = [
 pub(super) fn zkd_gauges(view: &ServerView) -> Vec<(&'static str, Option<Json>)> {
     let (data, log) = (disk_space(&view.info.snapshot_dir), disk_space(&view.info.log_dir));
     let number = |flag: bool| Some(Json::from(i64::from(flag)));
-    let wall_ms = view.clock.now().wall_ms;
-    let wall_s = wall_ms / 1000;
+    let wall = view.clock.now().wall;
+    let wall_s = wall.unix_seconds();
     let expiry_s = view.certificates.iter().filter_map(|tls| tls.expiry_s()).min();
     let role_status = Arc::clone(&view.role_status.read());
     let followers = role_status.learners.iter().filter(|learner| !learner.observer).count();
@@ -51,7 +51,7 @@ pub(super) fn zkd_gauges(view: &ServerView) -> Vec<(&'static str, Option<Json>)>
         ("data_log_dir_free_bytes", log.map(|space| space.free_bytes.into())),
         ("data_log_dir_total_bytes", log.map(|space| space.total_bytes.into())),
         ("certificate_seconds_left", expiry_s.map(|expiry_s| (expiry_s - wall_s).into())),
-        ("last_backup_timestamp_seconds", view.backup.end(wall_ms).map(|end| (end.time_ms / 1000).into())),
+        ("last_backup_timestamp_seconds", view.backup.end(wall).map(|end| end.time().unix_seconds().into())),
         ("log_lines_dropped", Some(dropped_lines().into())),
         ("event_loop_busy_ms", Some((view.event_loop.busy_time().as_millis() as u64).into())),
         ("client_threads", Some(view.info.client_threads.into())),

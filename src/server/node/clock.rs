@@ -3,35 +3,36 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::net::Clock;
-use crate::wire::ids::Now;
+use crate::time::{self, Millis, Now, WallTime};
 
 /// The clocks of the system.
 #[derive(Debug)]
 pub struct SystemClock {
     start: Instant,
-    start_ms: u64,
+    start_instant: time::Instant,
 }
 
 impl Default for SystemClock {
-    /// The steady clock starts at the wall clock's time, so that session ids differ between runs.
+    /// The monotonic clock starts at the wall clock's time, so that session ids differ between runs.
     fn default() -> Self {
-        Self { start: Instant::now(), start_ms: wall_ms().unsigned_abs() }
+        let start_instant = time::Instant::from_millis(wall_time().unix_millis().unsigned_abs());
+        Self { start: Instant::now(), start_instant }
     }
 }
 
 impl Clock for SystemClock {
     fn now(&self) -> Now {
-        let elapsed_ms = millis(self.start.elapsed());
-        Now { steady_ms: self.start_ms.saturating_add(elapsed_ms), wall_ms: wall_ms() }
+        let elapsed = Millis::from_duration(self.start.elapsed());
+        Now { instant: self.start_instant + elapsed, wall: wall_time() }
     }
 }
 
-fn wall_ms() -> i64 {
+fn wall_time() -> WallTime {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+    WallTime::UNIX_EPOCH + Millis::from_duration(since)
 }
 
-/// A duration in whole milliseconds.
+/// A duration in whole milliseconds, for metrics and events.
 pub(super) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+    Millis::from_duration(time).0
 }

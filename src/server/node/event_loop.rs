@@ -26,22 +26,23 @@ use crate::net::{ClientEventSink, Clock, FlowPermit, PeerInputSink};
 use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, QuorumPeer, StateMachine, VoterTooSmall};
 use crate::replication::zab::Ensemble;
 use crate::server::admin::EventLoopQueries;
-use crate::wire::ids::{ConnectionId, Now, Zxid};
+use crate::time::{self, Millis, Now, earliest};
+use crate::wire::ids::{ConnectionId, Zxid};
 
 /// The maximum number of messages that the event loop takes from its queue at once.
 const INPUTS_MAX: usize = 1024;
 /// How often the event loop lets other tasks of its thread run before it handles its inputs, while they add new ones.
 const YIELDS_MAX: usize = 4;
-/// After about this time the event loop handles its inputs in any case, ms.
-const YIELD_MS_MAX: u64 = 2;
-/// The event loop wakes up at least this often, ms.
-const IDLE_MS: u64 = 1000;
+/// After about this time the event loop handles its inputs in any case.
+const YIELD_MAX: Millis = Millis(2);
+/// The event loop wakes up at least this often.
+const IDLE_INTERVAL: Millis = Millis(1000);
 /// The same while ACKs are delayed.
-const PACING_MS: u64 = 10;
+const PACING_INTERVAL: Millis = Millis(10);
 
-/// How often the event loop closes connections that have opened no session in time, ms. Apache rounds their time limit up to ten
+/// How often the event loop closes connections that have opened no session in time. Apache rounds their time limit up to ten
 /// seconds.
-const SESSIONLESS_CHECK_MS: u64 = 1000;
+const SESSIONLESS_CHECK_INTERVAL: Millis = Millis(1000);
 
 /// Reads or changes the peer between two inputs, for another thread.
 type PeerQuery = Box<dyn FnOnce(&mut QuorumPeer) + Send>;
@@ -177,12 +178,12 @@ impl EventLoopInbox {
     async fn next(&mut self, clock: &dyn Clock) -> Option<Inputs> {
         let mut inputs = Inputs::default();
         inputs.add(self.receiver.recv().await?);
-        let began_ms = clock.now().steady_ms;
+        let began_at = clock.now().instant;
         // Other tasks of this thread may have requests to add, or responses to send. They run first: the log then gets larger
         // batches.
         for _ in 0..YIELDS_MAX {
             yield_now().await;
-            if !inputs.take_waiting(&mut self.receiver) || clock.now().steady_ms > began_ms + YIELD_MS_MAX {
+            if !inputs.take_waiting(&mut self.receiver) || clock.now().instant > began_at + YIELD_MAX {
                 break;
             }
         }
@@ -221,7 +222,7 @@ impl EventLoop {
     /// Runs until the server is told to stop and no request is in flight.
     pub(super) async fn run(mut self, mut inbox: EventLoopInbox) {
         let (mut permits, mut file_queries) = (Vec::new(), Vec::new());
-        let (mut stopping, mut sessionless_check_ms) = (false, 0);
+        let (mut stopping, mut sessionless_check_at) = (false, time::Instant::ORIGIN);
         loop {
             self.carry_out();
             self.peer.wake_clients();
@@ -232,28 +233,29 @@ impl EventLoop {
             if stopping && self.peer.is_idle(self.clock.now()) {
                 break;
             }
-            self.ticker.tick_at(write_at.map_or_else(|| self.due_ms(), |at| at.min(self.due_ms())));
+            self.ticker.tick_at(earliest(self.due(), write_at));
             let Some(mut inputs) = inbox.next(&*self.clock).await else { break };
             stopping |= inputs.stop;
             let now = self.clock.now();
-            self.record_heartbeat(now.steady_ms);
+            self.record_heartbeat(now.instant);
             if let Some(ensemble) = &mut self.executor.ensemble {
-                ensemble.quorum.pace(now.steady_ms, &mut inputs.list);
+                ensemble.quorum.pace(now.instant, &mut inputs.list);
             }
             for input in inputs.list {
                 self.handle(now, input);
             }
-            if self.peer.next_deadline().is_some_and(|at| at <= now.steady_ms) {
+            if self.peer.next_deadline().is_some_and(|at| at <= now.instant) {
                 self.handle(now, Input::Tick);
             }
             if !permits.is_empty() {
                 self.peer.handle(now, Input::PeerInputPaused);
             }
             permits.extend(inputs.permits);
-            if now.steady_ms >= sessionless_check_ms {
-                sessionless_check_ms = now.steady_ms + SESSIONLESS_CHECK_MS;
+            if now.instant >= sessionless_check_at {
+                sessionless_check_at = now.instant + SESSIONLESS_CHECK_INTERVAL;
                 let (clients, mut wake) = (&self.executor.clients, Vec::new());
-                clients.connections.expire_sessionless(clients.limits.get().settings.sessionless_ms, now.steady_ms);
+                let timeout = Millis(clients.limits.get().settings.sessionless_ms);
+                clients.connections.expire_sessionless(timeout, now.instant);
                 clients.database.read().fit_clients_beside_tree(&clients.statistics.unread, &mut wake);
                 clients.statistics.unread.close_stalled(&mut wake);
                 wake.into_iter().for_each(Waker::wake);
@@ -269,7 +271,7 @@ impl EventLoop {
     }
 
     /// Does what has to wait for the work on files. Returns when `committedZxid` is due again.
-    fn follow_files(&mut self, queries: &mut Vec<PeerQuery>) -> Option<u64> {
+    fn follow_files(&mut self, queries: &mut Vec<PeerQuery>) -> Option<time::Instant> {
         if !queries.is_empty() && (self.executor.files.is_idle() || self.executor.metrics.pulse.disk_is_full()) {
             queries.drain(..).for_each(|query| query(&mut self.peer));
             self.carry_out();
@@ -278,15 +280,15 @@ impl EventLoop {
             return None;
         }
         self.announce_history();
-        self.committed_zxid.update(self.peer.known_committed(), self.clock.now().steady_ms)
+        self.committed_zxid.update(self.peer.known_committed(), self.clock.now().instant)
     }
 
     /// Records a heartbeat for the probes, with the progress of the log thread.
-    fn record_heartbeat(&self, now_ms: u64) {
+    fn record_heartbeat(&self, now: time::Instant) {
         let metrics = &self.executor.metrics;
         let flushed = metrics.basic(BasicSummary::sync_processor_batch_size).sum();
         let files = &self.executor.files;
-        metrics.pulse.beat(now_ms, !files.is_idle() || files.waiting_bytes() > 0, flushed);
+        metrics.pulse.beat(now, !files.is_idle() || files.waiting_bytes() > 0, flushed);
     }
 
     /// Wakes backups that wait for the next txn, if there is one.
@@ -323,9 +325,9 @@ impl EventLoop {
         }
     }
 
-    fn due_ms(&self) -> u64 {
+    fn due(&self) -> time::Instant {
         let paces = self.executor.ensemble.as_ref().is_some_and(|ensemble| ensemble.quorum.delays_acks());
-        let idle = self.clock.now().steady_ms + if paces { PACING_MS } else { IDLE_MS };
+        let idle = self.clock.now().instant + if paces { PACING_INTERVAL } else { IDLE_INTERVAL };
         self.peer.next_deadline().map_or(idle, |at| at.min(idle))
     }
 }
@@ -335,17 +337,17 @@ impl EventLoop {
 fn stand_in(executor: &OutputExecutor) -> impl FnMut() + Send + 'static {
     let signs_of_life = executor.ensemble.as_ref().map(|ensemble| ensemble.quorum.signs_of_life());
     let metrics = Arc::clone(&executor.metrics);
-    let mut last_turn_ms = 0;
+    let mut last_turn_at = time::Instant::ORIGIN;
     let mut last_steps = 0;
     move || {
-        let turn_ms = metrics.pulse.now_ms();
+        let turn_at = metrics.pulse.now();
         let steps = metrics.pulse.steps();
         // Steps from an earlier turn of the loop do not show that it still works.
-        let is_working = turn_ms == last_turn_ms && steps != last_steps;
+        let is_working = turn_at == last_turn_at && steps != last_steps;
         if is_working && let Some(signs_of_life) = &signs_of_life {
             signs_of_life.send();
         }
-        last_turn_ms = turn_ms;
+        last_turn_at = turn_at;
         last_steps = steps;
     }
 }

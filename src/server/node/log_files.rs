@@ -28,6 +28,7 @@ use crate::disk::{LogOptions, LogReport, LogWriter, RealDisk, WaitedTxns, Writer
 use crate::metrics::{AdvancedSummary, BasicSummary};
 use crate::replication::peer::{DatabaseLoader, Input, ReloadedDatabase};
 use crate::server::admin::ServerView;
+use crate::time::Millis;
 use crate::wire::ids::{LinkId, Zxid};
 use crate::workers::FILE_WORK;
 
@@ -263,7 +264,7 @@ pub(super) fn log_reports(
             metrics.sample(BasicSummary::fsynctime, millis(took));
             statistics.slow_flushes.fetch_add(u64::from(millis(took) > slow_ms), Relaxed);
             if took > SLOW_FLUSH {
-                statistics.activity.note_slow_flush(metrics.pulse.now_ms(), millis(took));
+                statistics.activity.note_slow_flush(metrics.pulse.now(), Millis::from_duration(took));
             }
             metrics.sample(BasicSummary::sync_processor_batch_size, txns as u64);
             for WaitedTxns { txns, time } in waited {

@@ -13,10 +13,11 @@ use super::settings::ServerSettings;
 use crate::config::decode;
 use crate::net::Clock;
 use crate::replication::peer::{Input, OracleAnswer};
+use crate::time::Millis;
 
 const READ_EVERY: Duration = Duration::from_millis(100);
-/// How long a yes is valid, measured from just before the file was read, ms.
-const VALID_MS: u64 = 1000;
+/// How long a yes is valid, measured from just before the file was read.
+const VALID_FOR: Millis = Millis(1000);
 
 /// Starts the thread, if there is an oracle. It lives as long as the process.
 pub(super) fn watch_oracle(
@@ -33,14 +34,14 @@ pub(super) fn watch_oracle(
     let watch = move || {
         let mut has_warned = false;
         loop {
-            let until_ms = clock.now().steady_ms + VALID_MS;
+            let until = clock.now().instant + VALID_FOR;
             let read = read_answer(&file);
             if let (Err(error), false) = (&read, has_warned) {
                 tracing::warn!(file = %file.display(), %error, "cannot read the oracle, so this server does not serve alone");
             }
             has_warned = read.is_err();
             match read {
-                Ok(Some(true)) => event_loop.send(Input::Oracle(OracleAnswer::Yes { until_ms })),
+                Ok(Some(true)) => event_loop.send(Input::Oracle(OracleAnswer::Yes { until })),
                 Ok(Some(false)) | Err(_) => event_loop.send(Input::Oracle(OracleAnswer::No)),
                 // `echo 1 > FILE` empties the file for a moment. If it stays empty, the last yes expires.
                 Ok(None) => {}

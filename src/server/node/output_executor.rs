@@ -79,11 +79,11 @@ impl OutputExecutor {
     fn report_role(&mut self, role_status: Arc<RoleStatus>) {
         self.clients.serving.store(role_status.serves, Relaxed);
         self.role_times.role_changed(Instant::now(), role_status.mode);
-        let since_ms = role_status.since_ms;
+        let serving_since = role_status.serving_since;
         let before = std::mem::replace(&mut *self.role_status.write(), role_status);
         self.history_changed.notify_waiters();
         // Apache creates a new server object for each role, so its statistics are reset as well.
-        if since_ms > before.since_ms {
+        if serving_since > before.serving_since {
             self.clients.statistics.reset();
         }
     }

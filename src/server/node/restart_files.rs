@@ -12,11 +12,12 @@ use crate::database::storage::disk::read_if_exists;
 use crate::database::storage::{Dir, Disk};
 use crate::disk::open_unshared;
 use crate::replication::zab::EnsembleRecord;
+use crate::time::{Instant, Millis};
 use crate::wire::ids::{Epoch, Zxid};
 
 const COMMITTED_FILE: &str = "committedZxid";
-/// `committedZxid` is written at most this often, ms. It is only a lower bound, so it may be a little old.
-const WRITE_EVERY_MS: u64 = 100;
+/// `committedZxid` is written at most this often. It is only a lower bound, so it may be a little old.
+const WRITE_EVERY: Millis = Millis(100);
 
 /// Reads the committed zxid and the ensemble record. A damaged zxid is ignored: it is only a lower bound. A damaged record is
 /// `None`: it may have named voters without which this server must not form a quorum. No txn is from a later epoch than
@@ -76,7 +77,7 @@ pub(super) struct CommittedZxidFile {
     to_writer: Sender<Zxid>,
     writer: JoinHandle<()>,
     written: Zxid,
-    not_before_ms: u64,
+    not_before: Instant,
 }
 
 impl CommittedZxidFile {
@@ -88,20 +89,20 @@ impl CommittedZxidFile {
         let (to_writer, zxids) = channel();
         let work = move || write_each(&dir.join(COMMITTED_FILE), &zxids);
         let writer = thread::Builder::new().name("committed-zxid".to_owned()).spawn(work)?;
-        Ok(Self { to_writer, writer, written, not_before_ms: 0 })
+        Ok(Self { to_writer, writer, written, not_before: Instant::ORIGIN })
     }
 
-    /// Writes a new zxid. If the last write was only a moment ago, it returns the time (steady clock, ms) at which the caller
+    /// Writes a new zxid. If the last write was only a moment ago, it returns the time at which the caller
     /// has to call again.
-    pub(super) fn update(&mut self, committed: Zxid, now_ms: u64) -> Option<u64> {
+    pub(super) fn update(&mut self, committed: Zxid, now: Instant) -> Option<Instant> {
         if committed <= self.written {
             return None;
         }
-        if now_ms < self.not_before_ms {
-            return Some(self.not_before_ms);
+        if now < self.not_before {
+            return Some(self.not_before);
         }
         self.write(committed);
-        self.not_before_ms = now_ms + WRITE_EVERY_MS;
+        self.not_before = now + WRITE_EVERY;
         None
     }
 
@@ -156,13 +157,13 @@ mod tests {
         let read = || std::fs::read_to_string(dir.path().join(COMMITTED_FILE)).unwrap_or_default();
         let start = |written| CommittedZxidFile::start(dir.path().to_owned(), written).expect("a thread");
         let mut file = start(Zxid(5));
-        assert_eq!(file.update(Zxid(5), 1000), None);
+        assert_eq!(file.update(Zxid(5), Instant::from_millis(1000)), None);
         file.finish(Zxid(5));
         assert_eq!(read(), "", "nothing new");
         let mut file = start(Zxid(5));
-        assert_eq!(file.update(Zxid::new(1, 7), 1000), None);
-        assert_eq!(file.update(Zxid::new(1, 8), 1050), Some(1100));
-        assert_eq!(file.update(Zxid::new(1, 9), 1100), None);
+        assert_eq!(file.update(Zxid::new(1, 7), Instant::from_millis(1000)), None);
+        assert_eq!(file.update(Zxid::new(1, 8), Instant::from_millis(1050)), Some(Instant::from_millis(1100)));
+        assert_eq!(file.update(Zxid::new(1, 9), Instant::from_millis(1100)), None);
         file.finish(Zxid::new(1, 9));
         assert_eq!(read(), "0x0000000100000009\n");
         start(Zxid::new(1, 9)).finish(Zxid::new(1, 10));

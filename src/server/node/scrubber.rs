@@ -120,10 +120,7 @@ impl Scrubber {
             match find_damage(&slow_disk, expected.durable, self.body_bytes_max) {
                 Ok(None) => return Ok(None),
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                found
-                    if self.expected_files().role_since_ms == expected.role_since_ms
-                        && newest_snapshot()? == snapshot =>
-                {
+                found if self.expected_files().role_since == expected.role_since && newest_snapshot()? == snapshot => {
                     return found;
                 }
                 _ => thread::sleep(RETRY),

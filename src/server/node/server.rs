@@ -73,7 +73,7 @@ impl Server {
     ) -> Result<Self, ServerError> {
         let began = Instant::now();
         let (metrics, clock) = (Arc::<Metrics>::default(), Arc::<SystemClock>::default());
-        let started_ms = clock.now().steady_ms;
+        let started_at = clock.now().instant;
 
         fit_allocator_to(&settings.host, settings.budget.threads);
         let tls_keys = TlsKeys::load(settings)?;
@@ -90,7 +90,7 @@ impl Server {
         let (event_loop, inbox) = EventLoopHandle::new(&threads.event_loop);
         let (failure_sender, failures) = mpsc::channel(1);
         let ensemble_ports = EnsemblePorts::open(settings, &tls_keys, &data, &event_loop, &threads)?;
-        let mut view = server_view(settings, started_ms, &data.database, metrics, clock, &event_loop, tls_keys.all());
+        let mut view = server_view(settings, started_at, &data.database, metrics, clock, &event_loop, tls_keys.all());
         view.info.admin_url = http_ports.admin_url();
         announce(&view);
         watch_oracle(settings, &view.clock, &event_loop)?;
@@ -130,7 +130,7 @@ impl Server {
             history_changed: backups.history_changed(),
         };
         let task = EventLoop::new(peer, executor, data.committed_zxid, Arc::clone(&view.clock))?;
-        view.metrics.pulse.beat(view.clock.now().steady_ms, false, 0);
+        view.metrics.pulse.beat(view.clock.now().instant, false, 0);
         let event_loop_task = threads.event_loop.spawn(task.run(inbox));
         let reloader = start_reloader(live_settings)?;
         view.reloader.get_or_init(|| reloader);
@@ -286,5 +286,5 @@ fn audit(view: &ServerView, operation: &str, result: &str) {
 /// the system.
 fn random_seed(clock: &dyn Clock) -> u64 {
     use std::hash::{BuildHasher, RandomState};
-    RandomState::new().hash_one(clock.now().wall_ms)
+    RandomState::new().hash_one(clock.now().wall.unix_millis())
 }

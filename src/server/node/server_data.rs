@@ -29,7 +29,8 @@ use crate::metrics::{BasicSummary, Metrics};
 use crate::replication::peer::{DatabaseLoader, RecoveredState, RepairState, can_be_repaired};
 use crate::replication::zab::{EnsembleRecord, LoggedTxn};
 use crate::server::admin::user_name;
-use crate::wire::ids::{Now, Zxid};
+use crate::time::Now;
+use crate::wire::ids::Zxid;
 
 /// How many files with a wrong name are logged at most.
 const MISNAMED_FILES_MAX: usize = 10;
@@ -146,9 +147,9 @@ impl ServerData {
 /// Whether a server with damaged files may wait for a leader's database: only if the others can elect a leader without it.
 fn may_repair(settings: &ServerSettings, repairs: &RepairHistory, now: Now) -> bool {
     let Some(ensemble) = settings.ensemble.as_ref().filter(|_| settings.config.self_repair) else { return false };
-    if !repairs.allows(RepairCause::Files, now.wall_ms) {
+    if !repairs.allows(RepairCause::Files, now.wall) {
         tracing::warn!(
-            in_last_day = repairs.in_last_day(now.wall_ms),
+            in_last_day = repairs.in_last_day(now.wall),
             "this server has repaired itself too often, and does not do so again for now; check its disk. To lift the limit, \
              remove the file repairHistory from the version-2 directory of dataDir"
         );

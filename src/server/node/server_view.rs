@@ -17,6 +17,7 @@ use crate::security::Tls;
 use crate::server::admin::{
     BackupRecord, FourLetterCommands, Peers, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK,
 };
+use crate::time::Instant;
 use crate::wire::ids::Zxid;
 
 /// `conf` reports this port for a server without a client port.
@@ -24,7 +25,7 @@ const NO_PORT: i32 = -1;
 
 pub(super) fn server_view(
     settings: &ServerSettings,
-    started_ms: u64,
+    started_at: Instant,
     database: &SharedDatabase,
     metrics: Arc<Metrics>,
     clock: Arc<dyn Clock>,
@@ -41,7 +42,7 @@ pub(super) fn server_view(
     let connections = Arc::new(Connections::default());
     metrics.settings.health.lock().applied = settings.config.sharing.is_enabled.then_some(Zxid::ZERO);
     ServerView {
-        info: server_info(settings, started_ms),
+        info: server_info(settings, started_at),
         settings: Arc::new(Reloadable::new(Arc::clone(&settings.config))),
         reloader: Arc::default(),
         client_port: Arc::new(AtomicI32::new(client_port)),
@@ -90,14 +91,14 @@ fn first_role_status(settings: &ServerSettings) -> SharedRoleStatus {
     Arc::new(RwLock::new(Arc::new(first)))
 }
 
-fn server_info(settings: &ServerSettings, started_ms: u64) -> ServerInfo {
+fn server_info(settings: &ServerSettings, started_at: Instant) -> ServerInfo {
     ServerInfo {
         client_threads: settings.budget.threads.count,
         client_address: settings.client_address.clone(),
         admin_url: None,
         snapshot_dir: absolute(&settings.config.data_dir).join(VERSION_DIR),
         log_dir: absolute(settings.config.log_dir()).join(VERSION_DIR),
-        started_ms,
+        started_at,
         my_id: settings.ensemble.as_ref().map(|ensemble| ensemble.me),
     }
 }

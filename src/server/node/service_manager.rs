@@ -187,7 +187,7 @@ impl Reporter {
 }
 
 fn health(server: &ServerView) -> Health {
-    if let Some(why) = server.metrics.pulse.hangs(server.clock.now().steady_ms) {
+    if let Some(why) = server.metrics.pulse.hangs(server.clock.now().instant) {
         return Health { hangs: true, status: format!("hangs: {why}") };
     }
     let role = match server.role_status.read().mode {

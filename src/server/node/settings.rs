@@ -17,10 +17,11 @@ use crate::net::{ElectionPortConfig, QuorumLoginConfig, QuorumPortConfig, Quorum
 use crate::replication::peer::EnsembleConfig;
 use crate::replication::zab::{ElectionConfig, ElectionLink, Ensemble, EnsembleError, Membership};
 use crate::security::{QuorumTls, secret_bytes};
+use crate::time::Millis;
 use crate::wire::ids::Sid;
 
-/// How long an empty server with `bootstrapOnce` waits for an existing ensemble, ms.
-const BOOTSTRAP_WAIT_MS: u64 = 2000;
+/// How long an empty server with `bootstrapOnce` waits for an existing ensemble.
+const BOOTSTRAP_WAIT: Millis = Millis(2000);
 
 /// The settings of a server.
 #[derive(Clone, Debug)]
@@ -202,7 +203,7 @@ fn ensemble(
             connect: Duration::from_millis(quorum.election_connect_ms),
             hello: Duration::from_millis(quorum.election_greeting_ms.unwrap_or_else(|| ticks_ms(quorum.sync_limit))),
             bind_tries: quorum.election_bind_tries,
-            heartbeat: Duration::from_millis(ElectionLink::interval_ms(quorum.peer_timeout_ms)),
+            heartbeat: ElectionLink::interval(Millis(quorum.peer_timeout_ms)).to_duration(),
             quorum_tls: QuorumTls::default(),
             sasl: sasl.clone(),
         },
@@ -219,9 +220,9 @@ fn ensemble(
             membership: Membership::with_proposed(ensemble, proposed.filter(|_| config.reconfig))
                 .with_guest(config.is_guest.then_some(me)),
             election: ElectionConfig {
-                resend_min_ms: quorum.notification_min_ms,
-                resend_max_ms: quorum.notification_max_ms,
-                bootstrap_wait_ms: quorum.bootstraps_once.then_some(BOOTSTRAP_WAIT_MS),
+                resend_min: Millis(quorum.notification_min_ms),
+                resend_max: Millis(quorum.notification_max_ms),
+                bootstrap_wait: quorum.bootstraps_once.then_some(BOOTSTRAP_WAIT),
                 ..ElectionConfig::default()
             },
         },

@@ -5,21 +5,20 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
 use std::thread::{self, Thread};
 use std::time::Duration;
 
 use crate::net::Clock;
+use crate::time::{AtomicOptionInstant, Instant};
 
-/// Means that there is no deadline.
-const NEVER: u64 = u64::MAX;
 /// How often the thread reports that the event loop has not handled the last tick yet.
 const LATE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Sets the deadline for the ticker thread.
 pub(super) struct Ticker {
-    /// When the next tick is due, steady clock, ms.
-    due_ms: Arc<AtomicU64>,
+    /// When the next tick is due; `None` until the event loop has handled the last one.
+    due: Arc<AtomicOptionInstant>,
     thread: Thread,
 }
 
@@ -34,32 +33,34 @@ impl Ticker {
         tick: impl Fn() + Send + 'static,
         mut while_late: impl FnMut() + Send + 'static,
     ) -> io::Result<Self> {
-        let due_ms = Arc::new(AtomicU64::new(NEVER));
-        let due = Arc::clone(&due_ms);
+        let shared = Arc::new(AtomicOptionInstant::default());
+        let due = Arc::clone(&shared);
         let work = move || {
             loop {
-                let at = due.load(SeqCst);
-                let now = clock.now().steady_ms;
-                if at == NEVER {
+                let Some(at) = due.load(SeqCst) else {
                     thread::park_timeout(LATE_INTERVAL);
-                    if due.load(SeqCst) == NEVER {
+                    if due.load(SeqCst).is_none() {
                         while_late();
                     }
-                } else if now < at {
-                    thread::park_timeout(Duration::from_millis(at - now));
-                } else if due.compare_exchange(at, NEVER, SeqCst, SeqCst).is_ok() {
+                    continue;
+                };
+                let now = clock.now().instant;
+                if now < at {
+                    thread::park_timeout(at.since(now).to_duration());
+                } else if due.clear_if(at, SeqCst) {
                     tick();
                 }
             }
         };
         let thread = thread::Builder::new().name("ticker".to_owned()).spawn(work)?.thread().clone();
-        Ok(Self { due_ms, thread })
+        Ok(Self { due: shared, thread })
     }
 
-    /// Replaces the deadline: there will be one tick at `due_ms`, and none before. The thread is woken only for an earlier
+    /// Replaces the deadline: there will be one tick at `due`, and none before. The thread is woken only for an earlier
     /// deadline; it notices a later one when it wakes up for the old deadline.
-    pub(super) fn tick_at(&self, due_ms: u64) {
-        if due_ms < self.due_ms.swap(due_ms, SeqCst) {
+    pub(super) fn tick_at(&self, due: Instant) {
+        let previous = self.due.swap(Some(due), SeqCst);
+        if previous.is_none_or(|previous| due < previous) {
             self.thread.unpark();
         }
     }
@@ -67,10 +68,11 @@ impl Ticker {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::AtomicU64;
     use std::sync::mpsc::channel;
 
     use super::*;
-    use crate::wire::ids::Now;
+    use crate::time::{Now, WallTime};
 
     /// The test sets the time, so that the speed of the machine does not matter.
     #[derive(Default)]
@@ -78,7 +80,7 @@ mod tests {
 
     impl Clock for TestClock {
         fn now(&self) -> Now {
-            Now { steady_ms: self.0.load(SeqCst), wall_ms: 0 }
+            Now { instant: Instant::from_millis(self.0.load(SeqCst)), wall: WallTime::UNIX_EPOCH }
         }
     }
 
@@ -87,16 +89,16 @@ mod tests {
         let clock = Arc::new(TestClock::default());
         let (tick, ticks) = channel();
         let ticking = Arc::clone(&clock);
-        let tick = move || tick.send(ticking.now().steady_ms).unwrap_or_default();
+        let tick = move || tick.send(ticking.now().instant.as_millis()).unwrap_or_default();
         let ticker = Ticker::start(Arc::<TestClock>::clone(&clock), tick, || ()).expect("a thread");
-        ticker.tick_at(60_000);
-        ticker.tick_at(20);
-        ticker.tick_at(40);
+        ticker.tick_at(Instant::from_millis(60_000));
+        ticker.tick_at(Instant::from_millis(20));
+        ticker.tick_at(Instant::from_millis(40));
         clock.0.store(30, SeqCst);
         thread::yield_now();
         clock.0.store(40, SeqCst);
         assert_eq!(ticks.recv(), Ok(40));
-        ticker.tick_at(0);
+        ticker.tick_at(Instant::ORIGIN);
         assert_eq!(ticks.recv(), Ok(40), "a deadline in the past is due at once");
         assert!(ticks.try_recv().is_err(), "replaced deadlines cause no tick");
     }

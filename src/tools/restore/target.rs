@@ -21,6 +21,7 @@ use crate::server::node::{ServerSettings, write_committed_zxid};
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_error_line;
 use crate::terminal::progress::{Progress, Unit};
+use crate::time::WallTime;
 use crate::tools::offline::{Replacement, write_new_database};
 use crate::wire::ids::{Epoch, Zxid};
 use crate::wire::path::CONFIG;
@@ -148,7 +149,7 @@ pub(crate) fn write_to_all(
     interrupt: &Interrupt,
 ) -> anyhow::Result<Vec<PathBuf>> {
     let (text, version) = members.map(|members| (members.text(), members.version())).unwrap_or_default();
-    database.publish_config(&text, version, 0);
+    database.publish_config(&text, version, WallTime::UNIX_EPOCH);
     let protections = protections.as_ref().map(SavedSettings::text);
     let mut written = Vec::new();
     let mut progress = Progress::start("writing", Unit::Bytes, None);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use zkd_core::database::pipeline::{PrepareConfig, Prepared, Requester, TxnPreparer};
 use zkd_core::database::session::{SessionOwner, Sessions};
 use zkd_core::replication::zab::{LearnerRequest, Packet};
+use zkd_core::time::SessionTimeout;
 use zkd_core::wire::ids::{LinkId, SessionId, Zxid};
 use zkd_core::wire::jute::int;
 use zkd_core::wire::proto::{ErrorCode, OpCode};
@@ -26,9 +27,9 @@ pub(super) struct ApacheBroadcast {
 impl ApacheBroadcast {
     pub(super) fn new(state: &ApacheState) -> Self {
         let (config, database) = (&state.config, state.database.read());
-        let mut sessions = Sessions::new(config.settings.tick_ms);
-        for (session, timeout_ms) in database.sessions() {
-            sessions.track(state.now, *session, *timeout_ms);
+        let mut sessions = Sessions::new(config.settings.tick());
+        for (session, timeout) in database.sessions() {
+            sessions.track(state.now, *session, *timeout);
         }
         let config = PrepareConfig {
             settings: Arc::clone(&config.settings),
@@ -53,8 +54,8 @@ impl ApacheBroadcast {
         match packet {
             Packet::Ack(zxid) => drop(handlers.get_mut(&link).map(|handler| handler.unacknowledged.remove(&zxid))),
             Packet::Pong { sessions, .. } => sessions.into_iter().for_each(|session| _ = self.touch(state, session)),
-            Packet::Revalidate { session, timeout_ms } => {
-                let valid = self.touch(state, (session, timeout_ms));
+            Packet::Revalidate { session, timeout } => {
+                let valid = self.touch(state, (session, timeout));
                 if let Some(tracked) = self.sessions.get_mut(session) {
                     tracked.owner = Some(SessionOwner::Learner(link));
                 }
@@ -73,10 +74,10 @@ impl ApacheBroadcast {
     }
 
     /// Extends a session. Returns whether it is valid.
-    fn touch(&mut self, state: &ApacheState, (session, timeout_ms): (SessionId, i32)) -> bool {
+    fn touch(&mut self, state: &ApacheState, (session, timeout): (SessionId, SessionTimeout)) -> bool {
         let is_valid = self.sessions.get(session).is_some_and(|tracked| !tracked.closing);
         if is_valid {
-            self.sessions.track(state.now, session, timeout_ms);
+            self.sessions.track(state.now, session, timeout);
         }
         is_valid
     }
@@ -86,8 +87,9 @@ impl ApacheBroadcast {
         let (database, now, here) = (state.database.read(), state.now, SessionOwner::Learner(link));
         if op == OpCode::CREATE_SESSION {
             let (_, timeout_ms) = int(body).expect("a timeout");
-            self.sessions.track(now, session, timeout_ms).owner = Some(here);
-            return self.preparer.create_session(now, database.tree(), session, timeout_ms);
+            let timeout = SessionTimeout(timeout_ms);
+            self.sessions.track(now, session, timeout).owner = Some(here);
+            return self.preparer.create_session(now, database.tree(), session, timeout);
         }
         let prepared = match self.sessions.get_mut(session).filter(|tracked| !tracked.closing) {
             None => Prepared::Refused(ErrorCode::SESSION_EXPIRED),
@@ -154,7 +156,7 @@ fn propose(prepared: Prepared, state: &mut ApacheState, handlers: &mut ApacheHan
     let Prepared::Txn { zxid, body, .. } = prepared else { unreachable!("no run uses up an epoch") };
     for (link, handler) in handlers {
         if handler.step >= HandlerStep::NewLeaderSent && !handler.is_observer {
-            handler.unacknowledged.insert(zxid, state.now.steady_ms);
+            handler.unacknowledged.insert(zxid, state.now.instant);
             send_to_learner(state, *link, &Packet::Proposal { zxid, txn: body.clone() });
         }
     }

@@ -9,6 +9,7 @@ use zkd_core::database::pipeline::{
 };
 use zkd_core::database::session::{Heartbeat, SessionTimeoutBounds};
 use zkd_core::replication::zab::{LearnerRequest, Packet};
+use zkd_core::time::{Instant, SessionTimeout};
 use zkd_core::wire::ids::{SessionId, Zxid};
 use zkd_core::wire::proto::{ErrorCode, OpCode, Request};
 use zkd_core::wire::txn::{LogEntry, Txn};
@@ -18,11 +19,11 @@ use super::state::ApacheState;
 #[derive(Clone)]
 struct ApacheConnection {
     connection: Arc<ClientConnection>,
-    timeout_ms: i32,
+    timeout: SessionTimeout,
     read_only: Option<bool>,
     heartbeat: Arc<Heartbeat>,
     /// The last activity that was reported to the leader.
-    reported_ms: u64,
+    reported_at: Instant,
 }
 
 pub(super) struct ApacheClients {
@@ -32,7 +33,7 @@ pub(super) struct ApacheClients {
     /// The connections that wait for REVALIDATE, oldest first.
     revalidating: BTreeMap<SessionId, VecDeque<ApacheConnection>>,
     /// The sessions that were created since the last report, at any server.
-    created: Vec<(SessionId, i32)>,
+    created: Vec<(SessionId, SessionTimeout)>,
     next_session: SessionId,
 }
 
@@ -51,7 +52,7 @@ impl ApacheClients {
     pub(super) fn note_txn(&mut self, body: &[u8]) {
         let entry = LogEntry::decode(body).expect("a txn that was applied");
         match entry.txn {
-            Txn::CreateSession(timeout_ms) => self.created.push((entry.header.session, timeout_ms)),
+            Txn::CreateSession(timeout_ms) => self.created.push((entry.header.session, SessionTimeout(timeout_ms))),
             Txn::CloseSession(_) => {
                 let client = self.sessions.remove(&entry.header.session);
                 client.inspect(|client| drop(client.connection.lock().close()));
@@ -61,12 +62,12 @@ impl ApacheClients {
     }
 
     /// The sessions that have been active since the last call, with their timeouts.
-    pub(super) fn take_active(&mut self) -> Vec<(SessionId, i32)> {
+    pub(super) fn take_active(&mut self) -> Vec<(SessionId, SessionTimeout)> {
         let mut active = std::mem::take(&mut self.created);
         for (session, client) in &mut self.sessions {
-            let heard_ms = client.heartbeat.heard_ms();
-            if heard_ms > std::mem::replace(&mut client.reported_ms, heard_ms) {
-                active.push((*session, client.timeout_ms));
+            let heard_at = client.heartbeat.heard_at();
+            if heard_at > std::mem::replace(&mut client.reported_at, heard_at) {
+                active.push((*session, client.timeout));
             }
         }
         active
@@ -81,21 +82,28 @@ impl ApacheState {
             return None;
         };
         let (min_ms, max_ms) = self.config.settings.session_timeouts_ms();
-        let timeout_ms = SessionTimeoutBounds { min_ms, max_ms }.negotiate(request.timeout_ms);
+        let timeout = SessionTimeoutBounds { min: SessionTimeout(min_ms), max: SessionTimeout(max_ms) }
+            .negotiate(request.timeout_ms);
         let (clients, is_new) = (&mut self.clients, request.session == SessionId::NONE);
         let session = if is_new { clients.next_session } else { request.session };
         let (connection, read_only) = (Arc::clone(connection), request.read_only.map(|_| false));
-        let client = ApacheConnection { connection, timeout_ms, read_only, heartbeat: Arc::default(), reported_ms: 0 };
+        let client = ApacheConnection {
+            connection,
+            timeout,
+            read_only,
+            heartbeat: Arc::default(),
+            reported_at: Instant::ORIGIN,
+        };
         clients.sessions.insert(session, client.clone()).inspect(|old| drop(old.connection.lock().cut()));
         if !is_new {
             clients.revalidating.entry(session).or_default().push_back(client);
-            return Some(Packet::Revalidate { session, timeout_ms });
+            return Some(Packet::Revalidate { session, timeout });
         }
         clients.next_session = session.next();
-        let (ApacheConnection { connection, heartbeat, .. }, asked_ms) = (client, self.now.steady_ms);
-        let origin = Origin::Connect { connection, session, timeout_ms, heartbeat, read_only, asked_ms };
+        let (ApacheConnection { connection, heartbeat, .. }, asked_at) = (client, self.now.instant);
+        let origin = Origin::Connect { connection, session, timeout, heartbeat, read_only, asked_at };
         clients.forwarded.push(session, 0, Zxid::new(epoch, 0), origin);
-        let body = timeout_ms.to_be_bytes().to_vec().into();
+        let body = timeout.0.to_be_bytes().to_vec().into();
         Some(Packet::Request(LearnerRequest { session, cxid: 0, op: OpCode::CREATE_SESSION, body, identities: None }))
     }
 
@@ -127,7 +135,7 @@ impl ApacheState {
                 assert_eq!(outcome, SyncOutcome::Answered, "[order of syncs] at an Apache member");
             }
             Packet::Revalidated { session, valid } => {
-                let ApacheConnection { connection, timeout_ms, read_only, heartbeat, .. } = clients
+                let ApacheConnection { connection, timeout, read_only, heartbeat, .. } = clients
                     .revalidating
                     .get_mut(&session)
                     .and_then(VecDeque::pop_front)
@@ -138,7 +146,7 @@ impl ApacheState {
                 }
                 // The reads of a session wait for its writes, also for those of an earlier connection.
                 let has_writes = clients.forwarded.has_request_of(session);
-                connection.open(database.auth(), session, timeout_ms, heartbeat, read_only, has_writes);
+                connection.open(database.auth(), session, timeout, heartbeat, read_only, has_writes);
                 if has_writes {
                     clients.forwarded.push_answer(ErrorCode::OK, Origin::Reconnected(connection));
                 }

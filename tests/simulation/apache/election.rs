@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use zkd_core::replication::peer::Output;
 use zkd_core::replication::zab::{ElectionConfig, NO_SERVER, PeerState, Vote};
+use zkd_core::time::{Instant, Millis};
 use zkd_core::wire::ids::{Epoch, Sid, Zxid};
 
 use super::handshake::notification;
@@ -25,8 +26,8 @@ pub(super) struct FastElection {
     of_decided: Ballots,
     /// A quorum agrees, and only a better vote before the deadline changes that.
     is_finalizing: bool,
-    timeout_ms: u64,
-    pub(super) deadline_ms: u64,
+    timeout: Millis,
+    pub(super) deadline: Instant,
     last_sent: Ballots,
 }
 
@@ -57,8 +58,8 @@ impl FastElection {
             of_round: Ballots::new(),
             of_decided: Ballots::new(),
             is_finalizing: false,
-            timeout_ms: 0,
-            deadline_ms: 0,
+            timeout: Millis::ZERO,
+            deadline: Instant::ORIGIN,
             last_sent: Ballots::new(),
         }
     }
@@ -70,7 +71,7 @@ impl FastElection {
 
     pub(super) fn look(&mut self, state: &mut ApacheState) {
         (self.of_round, self.of_decided) = Default::default();
-        (self.is_finalizing, self.timeout_ms) = (false, self.config.resend_min_ms);
+        (self.is_finalizing, self.timeout) = (false, self.config.resend_min);
         self.propose(state, own_vote(state, self.proposal.round + 1));
     }
 
@@ -105,12 +106,12 @@ impl FastElection {
 
     /// Handles the notifications that wait, and the timeout. Returns the leader once there is one.
     pub(super) fn poll(&mut self, state: &mut ApacheState) -> Option<Sid> {
-        let now_ms = state.now.steady_ms;
+        let now = state.now.instant;
         while let Some((from, peer_state, vote)) = self.queue.pop_front() {
             if self.is_finalizing && !beats(vote, self.proposal) {
                 continue;
             }
-            (self.is_finalizing, self.deadline_ms) = (false, now_ms + self.timeout_ms);
+            (self.is_finalizing, self.deadline) = (false, now + self.timeout);
             match (peer_state, candidate(state, vote)) {
                 (_, None) | (PeerState::Observing, _) => {}
                 (PeerState::Looking, Some(_)) => self.count(state, from, vote),
@@ -121,13 +122,13 @@ impl FastElection {
                 }
             }
         }
-        if now_ms < self.deadline_ms {
+        if now < self.deadline {
             return None;
         }
         if self.is_finalizing {
             return self.decide(state, self.proposal);
         }
-        self.timeout_ms = (2 * self.timeout_ms).min(self.config.resend_max_ms);
+        self.timeout = (2 * self.timeout).min(self.config.resend_max);
         self.propose(state, self.proposal);
         self.poll(state)
     }
@@ -146,7 +147,7 @@ impl FastElection {
         }
         self.of_round.insert(from, (PeerState::Looking, vote));
         if state.members.is_quorum(|sid| self.of_round.get(&sid).is_some_and(|(_, vote)| *vote == self.proposal)) {
-            (self.is_finalizing, self.deadline_ms) = (true, state.now.steady_ms + self.config.finalize_ms);
+            (self.is_finalizing, self.deadline) = (true, state.now.instant + self.config.finalize_wait);
         }
     }
 
@@ -182,7 +183,7 @@ impl FastElection {
 
     /// Sends a vote to all voters, this member included.
     fn propose(&mut self, state: &mut ApacheState, vote: Vote) {
-        (self.proposal, self.deadline_ms) = (vote, state.now.steady_ms + self.timeout_ms);
+        (self.proposal, self.deadline) = (vote, state.now.instant + self.timeout);
         for sid in state.members.voters().collect::<Vec<_>>() {
             if sid == state.config.sid {
                 self.queue.push_back((sid, PeerState::Looking, vote));

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zkd_core::database::storage::epochs::EpochFile;
 use zkd_core::replication::peer::{Input, LearnerPort, Mode, Output};
 use zkd_core::replication::zab::{LoggedTxn, Packet};
+use zkd_core::time::Instant;
 use zkd_core::wire::ids::{Epoch, LinkId, Sid, Zxid};
 
 use super::RoleResult;
@@ -45,22 +46,22 @@ pub(super) struct ApacheHandler {
     pub(super) is_observer: bool,
     pub(super) step: HandlerStep,
     /// When its read timeout began.
-    heard_ms: u64,
+    heard_at: Instant,
     /// The proposals that it has not acknowledged, each with the time at which it was sent.
-    pub(super) unacknowledged: BTreeMap<Zxid, u64>,
+    pub(super) unacknowledged: BTreeMap<Zxid, Instant>,
 }
 
 pub(super) type ApacheHandlers = BTreeMap<LinkId, ApacheHandler>;
 
 pub(super) struct ApacheLeader {
     step: LeadStep,
-    step_since_ms: u64,
+    step_since: Instant,
     epoch: Epoch,
     /// The servers that have done what the step waits for.
     counted: BTreeSet<Sid>,
     handlers: ApacheHandlers,
     broadcast: Option<ApacheBroadcast>,
-    pub(super) ping_at_ms: u64,
+    pub(super) ping_at: Instant,
     pings: u64,
 }
 
@@ -77,12 +78,12 @@ impl ApacheLeader {
         state.write_snapshot();
         Self {
             step: LeadStep::OwnSnapshot,
-            step_since_ms: state.now.steady_ms,
+            step_since: state.now.instant,
             epoch: state.epochs.accepted + 1,
             counted: BTreeSet::new(),
             handlers: ApacheHandlers::new(),
             broadcast: None,
-            ping_at_ms: state.now.steady_ms + state.config.settings.tick_ms / 2,
+            ping_at: state.now.instant + state.config.settings.tick() / 2,
             pings: 0,
         }
     }
@@ -95,19 +96,19 @@ impl ApacheLeader {
     }
 
     pub(super) fn handle(&mut self, state: &mut ApacheState, input: Input) -> RoleResult {
-        let heard_ms = state.now.steady_ms;
+        let heard_at = state.now.instant;
         match input {
             Input::LearnerConnected(link) => {
                 let (step, unacknowledged) = (HandlerStep::Connected, BTreeMap::new());
                 self.handlers
-                    .insert(link, ApacheHandler { sid: None, is_observer: false, step, heard_ms, unacknowledged });
+                    .insert(link, ApacheHandler { sid: None, is_observer: false, step, heard_at, unacknowledged });
             }
             Input::LearnerGone(link) => drop(self.handlers.remove(&link)),
             Input::FromLearner(link, packets) => {
                 packets.into_iter().for_each(|packet| self.receive(state, link, packet))
             }
             Input::LogRead(link, txns) => self.log_read(state, link, txns),
-            Input::Tick if self.ping_at_ms <= heard_ms => self.tick(state)?,
+            Input::Tick if self.ping_at <= heard_at => self.tick(state)?,
             _ => {}
         }
         while self.take_step(state) {}
@@ -127,7 +128,7 @@ impl ApacheLeader {
 
     fn receive(&mut self, state: &mut ApacheState, link: LinkId, packet: Packet) {
         let Some(handler) = self.handlers.get_mut(&link) else { return };
-        handler.heard_ms = state.now.steady_ms;
+        handler.heard_at = state.now.instant;
         match (handler.step, packet) {
             (HandlerStep::Connected, Packet::LearnerInfo(info)) => {
                 handler.sid = info.sid.and_then(Sid::new);
@@ -149,7 +150,7 @@ impl ApacheLeader {
             (HandlerStep::NewLeaderSent, Packet::Ack(zxid)) => {
                 assert_eq!(zxid, Zxid::new(self.epoch, 0), "[apache] the first ACK is taken for that of NEWLEADER");
                 handler.step = HandlerStep::Joined;
-                handler.unacknowledged.values_mut().for_each(|sent_ms| *sent_ms = state.now.steady_ms);
+                handler.unacknowledged.values_mut().for_each(|sent_at| *sent_at = state.now.instant);
                 self.counted.extend(handler.sid);
             }
             (HandlerStep::Serving, packet) => {
@@ -190,7 +191,7 @@ impl ApacheLeader {
             }
             _ => return false,
         };
-        self.step_since_ms = state.now.steady_ms;
+        self.step_since = state.now.instant;
         self.counted.clear();
         true
     }
@@ -200,7 +201,7 @@ impl ApacheLeader {
         let Some(handler) = self.handlers.get_mut(&link) else { return };
         match handler.step {
             HandlerStep::Introduced(_) if self.step >= LeadStep::AckEpochs => {
-                (handler.step, handler.heard_ms) = (HandlerStep::Invited, state.now.steady_ms);
+                (handler.step, handler.heard_at) = (HandlerStep::Invited, state.now.instant);
                 state.outputs.push_back(Output::ToLearner(link, leader_info(self.epoch)));
             }
             HandlerStep::Promised(peer) if self.step >= LeadStep::NewLeaderAcks => match choose_sync(state, peer) {
@@ -216,7 +217,7 @@ impl ApacheLeader {
                 ApacheSync::Snap => self.synchronise(state, link, None, Vec::new()),
             },
             HandlerStep::Joined if self.step == LeadStep::Nothing => {
-                (handler.step, handler.heard_ms) = (HandlerStep::Serving, state.now.steady_ms);
+                (handler.step, handler.heard_at) = (HandlerStep::Serving, state.now.instant);
                 send_to_learner(state, link, &Packet::UpToDate);
             }
             _ => {}
@@ -240,14 +241,14 @@ impl ApacheLeader {
     /// Sends `first` or else a snapshot, the committed txns, the outstanding proposals, and NEWLEADER last (zab.md 4.1).
     fn synchronise(&mut self, state: &mut ApacheState, link: LinkId, first: Option<Packet>, txns: Vec<LoggedTxn>) {
         let Some(handler) = self.handlers.get_mut(&link) else { return };
-        (handler.step, handler.heard_ms) = (HandlerStep::NewLeaderSent, state.now.steady_ms);
+        (handler.step, handler.heard_at) = (HandlerStep::NewLeaderSent, state.now.instant);
         if first.is_none() {
             state.outputs.push_back(Output::SnapshotToLearner(link, state.begin_walk()));
         }
         let mut packets = Vec::from_iter(first);
         packets.extend(txns.into_iter().flat_map(|(zxid, txn)| [Packet::Proposal { zxid, txn }, Packet::Commit(zxid)]));
         for (zxid, txn) in state.in_flight.txns().filter(|_| !handler.is_observer) {
-            handler.unacknowledged.insert(zxid, state.now.steady_ms);
+            handler.unacknowledged.insert(zxid, state.now.instant);
             packets.push(Packet::Proposal { zxid, txn: txn.clone() });
         }
         packets.push(Packet::NewLeader { zxid: Zxid::new(self.epoch, 0), config: Some(state.members.text().into()) });
@@ -256,21 +257,21 @@ impl ApacheLeader {
 
     /// Twice in a tick: the timeouts, the PINGs, and every other time the check of the quorum.
     fn tick(&mut self, state: &mut ApacheState) -> RoleResult {
-        let (now_ms, init_ms, sync_ms) = (state.now.steady_ms, state.init_limit_ms(), state.sync_limit_ms());
-        (self.ping_at_ms, self.pings) = (now_ms + state.config.settings.tick_ms / 2, self.pings + 1);
+        let (now, init_limit, sync_limit) = (state.now.instant, state.init_limit(), state.sync_limit());
+        (self.ping_at, self.pings) = (now + state.config.settings.tick() / 2, self.pings + 1);
         self.close_if(state, |_, handler| match handler.step {
             HandlerStep::Connected | HandlerStep::Invited | HandlerStep::NewLeaderSent => {
-                handler.heard_ms + init_ms <= now_ms
+                handler.heard_at + init_limit <= now
             }
             HandlerStep::Serving => {
-                handler.unacknowledged.values().chain([&handler.heard_ms]).any(|since_ms| since_ms + sync_ms <= now_ms)
+                handler.unacknowledged.values().chain([&handler.heard_at]).any(|since| *since + sync_limit <= now)
             }
             _ => false,
         });
         let Some(broadcast) = &mut self.broadcast else {
             let needs_quorum =
                 matches!(self.step, LeadStep::LearnerInfos | LeadStep::AckEpochs | LeadStep::NewLeaderAcks);
-            let is_late = needs_quorum && self.step_since_ms + init_ms <= now_ms;
+            let is_late = needs_quorum && self.step_since + init_limit <= now;
             return if is_late { Err("no quorum has joined within initLimit") } else { Ok(()) };
         };
         let is_synced = |sid| sid == state.config.sid || self.handlers.values().any(|handler| handler.sid == Some(sid));

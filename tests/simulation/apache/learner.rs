@@ -7,6 +7,7 @@ use zkd_core::database::pipeline::DatabaseBuilder;
 use zkd_core::database::storage::epochs::EpochFile;
 use zkd_core::replication::peer::{Input, LearnerPort, Mode, Output};
 use zkd_core::replication::zab::{LeaderMessage, LoggedTxn, Packet};
+use zkd_core::time::{Instant, Millis};
 use zkd_core::wire::ids::{Epoch, LinkId, Sid, Zxid};
 
 use super::RoleResult;
@@ -45,10 +46,10 @@ pub(super) struct ApacheLearner {
     leader: Sid,
     link: LinkId,
     tries: u32,
-    connect_by_ms: u64,
+    connect_by: Instant,
     step: JoinStep,
     blocked: Option<AfterDisk>,
-    deadline_ms: u64,
+    deadline: Instant,
     unread: VecDeque<LeaderMessage>,
     is_closed: bool,
     epoch: Epoch,
@@ -69,10 +70,10 @@ impl ApacheLearner {
             leader,
             link: LinkId(0),
             tries: 0,
-            connect_by_ms: state.now.steady_ms + state.init_limit_ms(),
+            connect_by: state.now.instant + state.init_limit(),
             step: JoinStep::Dialling,
             blocked: None,
-            deadline_ms: 0,
+            deadline: Instant::ORIGIN,
             unread: VecDeque::new(),
             is_closed: false,
             epoch: 0,
@@ -90,9 +91,9 @@ impl ApacheLearner {
     fn dial(&mut self, state: &mut ApacheState) {
         state.last_link += 1;
         (self.link, self.tries) = (LinkId(state.last_link), self.tries + 1);
-        (self.step, self.deadline_ms) = (JoinStep::Dialling, self.connect_by_ms);
-        let timeout_ms = self.connect_by_ms.saturating_sub(state.now.steady_ms);
-        state.outputs.push_back(Output::Dial(self.link, self.leader, LearnerPort::Quorum, timeout_ms));
+        (self.step, self.deadline) = (JoinStep::Dialling, self.connect_by);
+        let timeout = self.connect_by.since(state.now.instant);
+        state.outputs.push_back(Output::Dial(self.link, self.leader, LearnerPort::Quorum, timeout));
     }
 
     pub(super) fn close(&self, state: &mut ApacheState) {
@@ -103,13 +104,13 @@ impl ApacheLearner {
         state.outputs.push_back(Output::ToLeader(self.link, packet.to_bytes().to_vec()));
     }
 
-    pub(super) fn next_deadline(&self) -> Option<u64> {
-        self.blocked.is_none().then_some(self.deadline_ms)
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.blocked.is_none().then_some(self.deadline)
     }
 
     fn restart_read_timeout(&mut self, state: &ApacheState) {
-        let limit_ms = if self.step >= JoinStep::Joined { state.sync_limit_ms() } else { state.init_limit_ms() };
-        self.deadline_ms = state.now.steady_ms + limit_ms;
+        let limit = if self.step >= JoinStep::Joined { state.sync_limit() } else { state.init_limit() };
+        self.deadline = state.now.instant + limit;
     }
 
     pub(super) fn handle(&mut self, state: &mut ApacheState, input: Input) -> RoleResult {
@@ -121,8 +122,8 @@ impl ApacheLearner {
             }
             Input::LeaderGone(link) if link == self.link => {
                 if self.step == JoinStep::Dialling && self.tries < CONNECT_TRIES {
-                    let retry_ms = state.config.settings.quorum.connect_retry_ms;
-                    (self.step, self.deadline_ms) = (JoinStep::Resting, state.now.steady_ms + retry_ms);
+                    let retry = Millis(state.config.settings.quorum.connect_retry_ms);
+                    (self.step, self.deadline) = (JoinStep::Resting, state.now.instant + retry);
                 } else {
                     self.is_closed = true;
                 }
@@ -139,11 +140,11 @@ impl ApacheLearner {
             Input::Truncated(Some(reloaded)) => state.reload(*reloaded),
             Input::Truncated(None) => {
                 (self.must_discard, self.is_closed, self.blocked) = (true, false, None);
-                (self.unread, self.connect_by_ms) = (VecDeque::new(), state.now.steady_ms + state.init_limit_ms());
+                (self.unread, self.connect_by) = (VecDeque::new(), state.now.instant + state.init_limit());
                 self.dial(state);
             }
-            Input::Tick if self.next_deadline().is_some_and(|at_ms| at_ms <= state.now.steady_ms) => {
-                if self.step != JoinStep::Resting || self.connect_by_ms <= state.now.steady_ms {
+            Input::Tick if self.next_deadline().is_some_and(|at| at <= state.now.instant) => {
+                if self.step != JoinStep::Resting || self.connect_by <= state.now.instant {
                     return Err("the leader is silent");
                 }
                 self.dial(state);

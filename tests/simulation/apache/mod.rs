@@ -17,7 +17,8 @@ mod state;
 mod sync_table;
 
 use zkd_core::replication::peer::{Input, Output, PeerConfig, RecoveredState, StateMachine};
-use zkd_core::wire::ids::{Now, Zxid};
+use zkd_core::time::{Instant, Now};
+use zkd_core::wire::ids::Zxid;
 
 use self::election::FastElection;
 use self::leader::ApacheLeader;
@@ -135,12 +136,12 @@ impl StateMachine for ApacheMember {
         self.state.outputs.pop_front()
     }
 
-    fn next_deadline(&self) -> Option<u64> {
+    fn next_deadline(&self) -> Option<Instant> {
         match &self.role {
             ApacheRole::Ending => None,
-            ApacheRole::Looking => Some(self.election.deadline_ms),
+            ApacheRole::Looking => Some(self.election.deadline),
             ApacheRole::Learner(learner) => learner.next_deadline(),
-            ApacheRole::Leader(leader) => Some(leader.ping_at_ms),
+            ApacheRole::Leader(leader) => Some(leader.ping_at),
         }
     }
 }

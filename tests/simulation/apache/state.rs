@@ -10,7 +10,8 @@ use zkd_core::replication::peer::{
     Input, Mode, Output, PeerConfig, RecoveredState, ReloadedDatabase, RoleStatus, SnapshotStart,
 };
 use zkd_core::replication::zab::{Ensemble, History, Membership};
-use zkd_core::wire::ids::{Epoch, Now, SessionId, Zxid};
+use zkd_core::time::{Millis, Now};
+use zkd_core::wire::ids::{Epoch, SessionId, Zxid};
 use zkd_core::wire::proto::{ErrorCode, OpCode};
 use zkd_core::wire::txn::{LogEntry, Txn, TxnHeader};
 
@@ -48,7 +49,11 @@ impl ApacheState {
         recovered.history.into_iter().for_each(|(zxid, txn)| window.push(zxid, txn));
         recovered.database.write().configure(Arc::clone(&config.settings));
         let mut state = Self {
-            clients: ApacheClients::new(SessionId::first(config.sid, now.wall_ms.unsigned_abs(), config.seed)),
+            clients: ApacheClients::new(SessionId::first(
+                config.sid,
+                now.wall.unix_millis().unsigned_abs(),
+                config.seed,
+            )),
             config,
             members,
             now,
@@ -73,12 +78,12 @@ impl ApacheState {
         self.members.is_observer(self.config.sid)
     }
 
-    pub(super) fn init_limit_ms(&self) -> u64 {
-        self.config.settings.tick_ms * u64::from(self.config.settings.quorum.init_limit)
+    pub(super) fn init_limit(&self) -> Millis {
+        self.config.settings.tick() * u64::from(self.config.settings.quorum.init_limit)
     }
 
-    pub(super) fn sync_limit_ms(&self) -> u64 {
-        self.config.settings.tick_ms * u64::from(self.config.settings.quorum.sync_limit)
+    pub(super) fn sync_limit(&self) -> Millis {
+        self.config.settings.tick() * u64::from(self.config.settings.quorum.sync_limit)
     }
 
     /// The zxid of the tree, which may be the beginning of an epoch.
@@ -186,7 +191,7 @@ impl ApacheState {
     /// not log it.
     pub(super) fn begin_epoch(&self, epoch: Epoch) {
         let (session, zxid) = (SessionId::NONE, Zxid::new(epoch, 0));
-        let header = TxnHeader { session, cxid: 0, zxid, time_ms: self.now.wall_ms, op: OpCode::ERROR };
+        let header = TxnHeader { session, cxid: 0, zxid, time_ms: self.now.wall.unix_millis(), op: OpCode::ERROR };
         let entry = LogEntry { header, txn: Txn::Error(ErrorCode::NO_NODE), digest: None };
         self.database.write().apply(&entry, &mut Vec::new());
     }

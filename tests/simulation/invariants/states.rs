@@ -38,8 +38,8 @@ impl States {
                 node + 1
             );
         }
-        let sum = sessions.iter().fold(0_u64, |sum, (id, timeout_ms)| {
-            let one = id.0.cast_unsigned() ^ u64::from(timeout_ms.cast_unsigned()) << 40;
+        let sum = sessions.iter().fold(0_u64, |sum, (id, timeout)| {
+            let one = id.0.cast_unsigned() ^ u64::from(timeout.0.cast_unsigned()) << 40;
             sum.wrapping_add(one.wrapping_mul(0x9e37_79b9_7f4a_7c15))
         });
         let state = (database.tree().digest(), sessions.len(), sum);

@@ -14,7 +14,8 @@ use zkd_core::replication::peer::{
     StateMachine,
 };
 use zkd_core::replication::zab::{ElectionConfig, Ensemble, Membership, Notification};
-use zkd_core::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
+use zkd_core::time::{Instant, Millis, Now, WallTime};
+use zkd_core::wire::ids::{ConnectionId, Epoch, LinkId, SessionId, Sid, Zxid};
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{ConnectRequest, OPEN_ACL, OpCode, RequestHeader};
 
@@ -132,7 +133,7 @@ impl World {
     }
 
     fn ask_oracle(&mut self, id: i64) {
-        let answer = |allowed| if allowed == id { OracleAnswer::Yes { until_ms: u64::MAX } } else { OracleAnswer::No };
+        let answer = |allowed| if allowed == id { OracleAnswer::Yes { until: Instant::MAX } } else { OracleAnswer::No };
         if let Some(answer) = self.allowed.map(answer) {
             self.give(id, Input::Oracle(answer));
         }
@@ -207,7 +208,7 @@ impl World {
             let mut frame = Vec::new();
             frame.buffer(Some(request));
             port.receive(connection, &frame);
-            port.read(connection, self.now_ms).into_iter().for_each(|input| self.give(id, input));
+            port.read(connection, self.clock().instant).into_iter().for_each(|input| self.give(id, input));
             self.run_until(self.now_ms + 20, |_| false);
             port.write(connection).is_some_and(|(response, _)| !response.is_empty())
         })
@@ -259,7 +260,7 @@ impl World {
     }
 
     fn clock(&self) -> Now {
-        Now { steady_ms: self.now_ms, wall_ms: self.now_ms.cast_signed() }
+        Now { instant: Instant::from_millis(self.now_ms), wall: WallTime::from_unix_millis(self.now_ms.cast_signed()) }
     }
 
     fn machine(&mut self, id: i64) -> &mut Machine {
@@ -347,7 +348,7 @@ impl World {
         }
         let (now_ms, boot) = (self.now_ms, self.machine(id).boot);
         let process = self.running(id);
-        if let Some(at_ms) = process.peer.next_deadline().map(|at_ms| at_ms.max(now_ms + 1))
+        if let Some(at_ms) = process.peer.next_deadline().map(|at_ms| at_ms.as_millis().max(now_ms + 1))
             && (process.tick_at_ms == 0 || at_ms < process.tick_at_ms)
         {
             process.tick_at_ms = at_ms;
@@ -456,7 +457,7 @@ impl Environment for World {
         }
     }
 
-    fn dial(&mut self, id: i64, link: LinkId, Sid(to): Sid, _port: LearnerPort, _timeout_ms: u64) {
+    fn dial(&mut self, id: i64, link: LinkId, Sid(to): Sid, _port: LearnerPort, _timeout: Millis) {
         let boot = self.machine(id).boot;
         self.post((id, to), (id, boot), Event::DialLeader(to, link));
     }

@@ -9,30 +9,31 @@ use std::sync::atomic::Ordering::Relaxed;
 use parking_lot::Mutex;
 
 use crate::metrics::{Count, TopList};
+use crate::time::{Instant, Millis};
 use crate::wire::ids::SessionId;
 use crate::wire::jute::text;
 use crate::wire::proto::{MultiHeader, OpCode, OpKind, RequestHeader};
 
 /// One in this many requests is counted by path.
 const SAMPLED: u64 = 64;
-/// A request that takes at least this long is slow, ms.
-pub(super) const SLOW_MS: u64 = 200;
+/// A request that takes at least this long is slow.
+pub(super) const SLOW_REQUEST_TIME: Millis = Millis(200);
 
 const PATHS_MAX: usize = 200;
 const SLOW_MAX: usize = 50;
-/// Requests are counted for at least this time, and at most twice as long, ms.
-const WINDOW_MS: u64 = 10_000;
-/// How late the reported end of a flush can be, ms. The log thread has no clock of its own: it uses the last time of
+/// Requests are counted for at least this time, and at most twice as long.
+const WINDOW: Millis = Millis(10_000);
+/// How late the reported end of a flush can be. The log thread has no clock of its own: it uses the last time of
 /// the event loop.
-const FLUSH_TIME_ERROR_MS: u64 = 1000;
+const FLUSH_TIME_ERROR: Millis = Millis(1000);
 /// Longer paths are truncated. Clients choose them, and nobody could read them.
 const PATH_BYTES_MAX: usize = 200;
 
 /// A slow request.
 #[derive(Clone, Debug)]
 pub struct SlowRequest {
-    /// When it was answered, monotonic clock, ms.
-    pub at_ms: u64,
+    /// When it was answered.
+    pub at: Instant,
     /// The requested operation.
     pub op: OpCode,
     /// Its path, if it has one.
@@ -41,8 +42,8 @@ pub struct SlowRequest {
     pub client: SocketAddr,
     /// The session.
     pub session: SessionId,
-    /// The time from the request to its response, ms.
-    pub took_ms: u64,
+    /// The time from the request to its response.
+    pub took: Millis,
     /// Where it spent most of its time.
     pub stage: RequestStage,
 }
@@ -72,8 +73,8 @@ pub struct BusyPaths {
 pub struct Activity {
     windows: Mutex<Windows>,
     slow: Mutex<VecDeque<SlowRequest>>,
-    /// The last slow flush of the log: when it ended, and how long it took, ms.
-    slow_flush: Mutex<(u64, u64)>,
+    /// The last slow flush of the log: when it ended, and how long it took.
+    slow_flush: Mutex<(Instant, Millis)>,
     in_ensemble: AtomicBool,
 }
 
@@ -82,10 +83,10 @@ pub(super) type ClientKey = (SocketAddr, SessionId);
 
 #[derive(Debug)]
 struct Windows {
-    began_ms: u64,
+    began_at: Instant,
     current: Window,
-    /// The previous window and its length, ms.
-    last: Option<(Window, u64)>,
+    /// The previous window and its length.
+    last: Option<(Window, Millis)>,
 }
 
 #[derive(Clone, Debug)]
@@ -102,7 +103,7 @@ impl Window {
 
 impl Default for Activity {
     fn default() -> Self {
-        let windows = Windows { began_ms: 0, current: Window::new(), last: None };
+        let windows = Windows { began_at: Instant::ORIGIN, current: Window::new(), last: None };
         Self {
             windows: Mutex::new(windows),
             slow: Mutex::default(),
@@ -121,10 +122,10 @@ pub(super) const fn is_sampled(number: u64) -> bool {
 impl Activity {
     /// Counts a request by its path. `body` is what follows the request's header.
     #[cold]
-    pub fn count(&self, op: OpCode, body: &[u8], now_ms: u64) {
+    pub fn count(&self, op: OpCode, body: &[u8], now: Instant) {
         let Some(path) = path_of(op, body) else { return };
         let mut windows = self.windows.lock();
-        windows.turn(now_ms);
+        windows.turn(now);
         let bytes = body.len() as u64;
         windows.current.paths.add(&path, bytes);
         let prefix = path[1..].find('/').map_or(&*path, |end| &path[..=end]);
@@ -138,17 +139,17 @@ impl Activity {
         (client, session): ClientKey,
         op: OpCode,
         body: &[u8],
-        (at_ms, took_ms): (u64, u64),
+        (at, took): (Instant, Millis),
     ) {
         // Pings are ignored: after a pause of the whole server all of them are late.
         if op != OpCode::PING {
             self.note_slow(SlowRequest {
-                at_ms,
+                at,
                 op,
                 path: path_of(op, body),
                 client,
                 session,
-                took_ms,
+                took,
                 stage: RequestStage::Queue,
             });
         }
@@ -161,11 +162,11 @@ impl Activity {
         (client, session): ClientKey,
         op: OpCode,
         path: Option<&str>,
-        (at_ms, took_ms): (u64, u64),
+        (at, took): (Instant, Millis),
     ) {
-        let stage = self.stage_of_write(at_ms.saturating_sub(took_ms), took_ms);
+        let stage = self.stage_of_write(at - took, took);
         let path = path.map(|path| cut(path).to_owned());
-        self.note_slow(SlowRequest { at_ms, op, path, client, session, took_ms, stage });
+        self.note_slow(SlowRequest { at, op, path, client, session, took, stage });
     }
 
     fn note_slow(&self, request: SlowRequest) {
@@ -177,8 +178,8 @@ impl Activity {
     }
 
     /// Notes a slow flush of the transaction log.
-    pub fn note_slow_flush(&self, ended_ms: u64, took_ms: u64) {
-        *self.slow_flush.lock() = (ended_ms, took_ms);
+    pub fn note_slow_flush(&self, ended_at: Instant, took: Millis) {
+        *self.slow_flush.lock() = (ended_at, took);
     }
 
     /// Notes that the server is a member of an ensemble: its writes also wait for other servers.
@@ -187,10 +188,10 @@ impl Activity {
     }
 
     /// Returns where a slow write has spent most of its time.
-    fn stage_of_write(&self, received_ms: u64, took_ms: u64) -> RequestStage {
-        let (ended_ms, flush_ms) = *self.slow_flush.lock();
+    fn stage_of_write(&self, received_at: Instant, took: Millis) -> RequestStage {
+        let (ended_at, flush) = *self.slow_flush.lock();
         match () {
-            () if ended_ms + FLUSH_TIME_ERROR_MS >= received_ms && flush_ms >= took_ms / 2 => RequestStage::Log,
+            () if ended_at + FLUSH_TIME_ERROR >= received_at && flush >= took / 2 => RequestStage::Log,
             () if self.in_ensemble.load(Relaxed) => RequestStage::Quorum,
             () => RequestStage::Queue,
         }
@@ -204,11 +205,11 @@ impl Activity {
 
     /// The busiest paths, at most `limit`.
     #[must_use]
-    pub fn busy_paths(&self, limit: usize, now_ms: u64) -> BusyPaths {
+    pub fn busy_paths(&self, limit: usize, now: Instant) -> BusyPaths {
         let mut windows = self.windows.lock();
-        windows.turn(now_ms);
-        let Some((window, length_ms)) = &windows.last else { return BusyPaths::default() };
-        let factor = (SAMPLED * 1000) as f64 / (*length_ms).max(1) as f64;
+        windows.turn(now);
+        let Some((window, length)) = &windows.last else { return BusyPaths::default() };
+        let factor = (SAMPLED * 1000) as f64 / length.0.max(1) as f64;
         let rates = |list: &TopList| {
             let rate = |(path, Count { times, bytes }): (&str, Count)| {
                 (path.to_owned(), times as f64 * factor, bytes as f64 * factor)
@@ -220,13 +221,13 @@ impl Activity {
 }
 
 impl Windows {
-    fn turn(&mut self, now_ms: u64) {
-        let length_ms = now_ms.saturating_sub(self.began_ms);
-        if length_ms >= WINDOW_MS {
+    fn turn(&mut self, now: Instant) {
+        let length = now.since(self.began_at);
+        if length >= WINDOW {
             let ended = std::mem::replace(&mut self.current, Window::new());
             // After a long time without counted requests the window is too long for useful rates.
-            self.last = (length_ms < 2 * WINDOW_MS).then_some((ended, length_ms));
-            self.began_ms = now_ms;
+            self.last = (length < 2 * WINDOW).then_some((ended, length));
+            self.began_at = now;
         }
     }
 }
@@ -271,14 +272,14 @@ mod tests {
             body.boolean(false);
             body
         };
-        activity.count(OpCode::GET_DATA, &get("/old"), 100_000);
-        (0..100).for_each(|_| activity.count(OpCode::GET_DATA, &get("/app/a"), 110_000));
-        (0..50).for_each(|_| activity.count(OpCode::EXISTS, &get("/app/b"), 111_000));
-        let busy = activity.busy_paths(2, 120_000);
+        activity.count(OpCode::GET_DATA, &get("/old"), Instant::from_millis(100_000));
+        (0..100).for_each(|_| activity.count(OpCode::GET_DATA, &get("/app/a"), Instant::from_millis(110_000)));
+        (0..50).for_each(|_| activity.count(OpCode::EXISTS, &get("/app/b"), Instant::from_millis(111_000)));
+        let busy = activity.busy_paths(2, Instant::from_millis(120_000));
         let rates: Vec<_> = busy.paths.iter().map(|(path, requests, _)| (&**path, requests.round())).collect();
         assert_eq!(rates, [("/app/a", 640.0), ("/app/b", 320.0)]);
         assert_eq!((busy.prefixes.len(), &*busy.prefixes[0].0), (1, "/app"));
-        assert!(activity.busy_paths(2, 200_000).paths.is_empty(), "nothing has happened lately");
+        assert!(activity.busy_paths(2, Instant::from_millis(200_000)).paths.is_empty(), "nothing has happened lately");
     }
 
     #[test]

@@ -8,7 +8,8 @@
 use std::collections::VecDeque;
 
 use super::prepare::Prepared;
-use crate::wire::ids::{Now, Zxid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::Zxid;
 
 /// The steps of a txn, and of each znode that it removes.
 const CHANGE_STEPS: usize = 20;
@@ -22,8 +23,8 @@ const IN_FLIGHT_STEPS: usize = 16 * SLICE_STEPS;
 /// The bulk work that was done recently.
 #[derive(Debug, Default)]
 pub struct BulkPace {
-    /// The time of the last slice, ms.
-    slice_ms: u64,
+    /// The time of the last slice.
+    slice_at: Instant,
     slice_steps: usize,
     /// The txns that are not applied yet, oldest first, with their steps.
     in_flight: VecDeque<(Zxid, usize)>,
@@ -35,19 +36,19 @@ impl BulkPace {
     /// Whether more work may be done now.
     #[must_use]
     pub fn has_room(&self, now: Now) -> bool {
-        self.earliest(now.steady_ms) == Some(now.steady_ms)
+        self.earliest(now.instant) == Some(now.instant)
     }
 
-    /// When work that is due at `due_ms` may be done. `None`: txns have to be applied first.
+    /// When work that is due at `due` may be done. `None`: txns have to be applied first.
     #[must_use]
-    pub fn earliest(&self, due_ms: u64) -> Option<u64> {
-        let free_ms = self.slice_ms + u64::from(self.slice_steps >= SLICE_STEPS);
-        (self.in_flight_steps < IN_FLIGHT_STEPS).then_some(due_ms.max(free_ms))
+    pub fn earliest(&self, due: Instant) -> Option<Instant> {
+        let free_at = self.slice_at + if self.slice_steps >= SLICE_STEPS { Millis(1) } else { Millis::ZERO };
+        (self.in_flight_steps < IN_FLIGHT_STEPS).then_some(due.max(free_at))
     }
 
-    pub(super) const fn count_steps(&mut self, now: Now, steps: usize) {
-        if now.steady_ms > self.slice_ms {
-            (self.slice_ms, self.slice_steps) = (now.steady_ms, 0);
+    pub(super) fn count_steps(&mut self, now: Now, steps: usize) {
+        if now.instant > self.slice_at {
+            (self.slice_at, self.slice_steps) = (now.instant, 0);
         }
         self.slice_steps += steps;
     }

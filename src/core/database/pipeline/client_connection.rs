@@ -37,9 +37,10 @@ use super::read::{self, IfLong};
 use super::read_tally::ReadTally;
 use super::statistics::{ConnectionStatistics, ServerStatistics};
 use crate::database::auth::{AuthConfig, ClientStanding, Identities, Identity};
-use crate::database::session::{Heartbeat, NO_LEASES};
+use crate::database::session::Heartbeat;
 use crate::database::watch::WatcherId;
 use crate::metrics::{AdvancedSummary, CachedNamespace};
+use crate::time::{Instant, Millis, SessionTimeout, WallTime};
 use crate::wire::id_table::HasId;
 use crate::wire::ids::{ConnectionId, SessionId};
 use crate::wire::proto::{ConnectResponse, OpCode, ReplyHeader, RequestHeader, end_frame, start_frame, start_reply};
@@ -86,8 +87,8 @@ pub struct ClientConnection {
     claim: AtomicU8,
     /// Here it fits into padding.
     pub(super) deletion_note: Mutex<DeletionNote>,
-    /// When it was accepted, ms since the Unix epoch.
-    pub established_ms: i64,
+    /// When it was accepted.
+    pub established_at: WallTime,
     state: Mutex<ConnectionState>,
     statistics: Arc<ServerStatistics>,
 }
@@ -113,7 +114,7 @@ pub struct ConnectionState {
     /// Whether the client has asked for the features of ClickHouse Keeper.
     pub(super) is_clickhouse: bool,
     session: SessionId,
-    timeout_ms: i32,
+    timeout: SessionTimeout,
     identities: Identities,
     /// What they mean to the rules of applications, and the version of those rules.
     pub(super) standing: ClientStanding,
@@ -135,7 +136,7 @@ pub(crate) struct ReadRequest<'a> {
     pub(super) header: RequestHeader,
     pub(super) body: &'a [u8],
     pub(super) identities: &'a [Identity],
-    pub(super) received_ms: u64,
+    pub(super) received_at: Instant,
     pub(super) refusal: Option<RefusalReason>,
 }
 
@@ -154,8 +155,8 @@ pub struct WriteRequest {
     pub body: Bytes,
     /// The identities of the client when the request came in.
     pub identities: Identities,
-    /// When the request came in, monotonic clock, ms.
-    pub received_ms: u64,
+    /// When the request came in.
+    pub received_at: Instant,
 }
 
 impl ClientConnection {
@@ -164,11 +165,11 @@ impl ClientConnection {
     pub fn new(
         id: ConnectionId,
         address: SocketAddr,
-        established_ms: i64,
+        established_at: WallTime,
         statistics: Arc<ServerStatistics>,
     ) -> Arc<Self> {
         let identities = [Identity::ip(address.ip())].into();
-        Self::of(identities, id, address, ClientPortKind::Plain, established_ms, statistics)
+        Self::of(identities, id, address, ClientPortKind::Plain, established_at, statistics)
     }
 
     /// A new connection with these identities. Connections from one address can share them.
@@ -178,7 +179,7 @@ impl ClientConnection {
         id: ConnectionId,
         address: SocketAddr,
         port_kind: ClientPortKind,
-        established_ms: i64,
+        established_at: WallTime,
         statistics: Arc<ServerStatistics>,
     ) -> Arc<Self> {
         let state = ConnectionState {
@@ -188,7 +189,7 @@ impl ClientConnection {
             secure: false,
             is_clickhouse: false,
             session: SessionId::NONE,
-            timeout_ms: 0,
+            timeout: SessionTimeout(0),
             identities,
             standing: ClientStanding::Unknown,
             standing_version: 0,
@@ -209,7 +210,7 @@ impl ClientConnection {
             deletion_note: Mutex::new(DeletionNote::Unneeded),
             claim: AtomicU8::new(hold::ClaimState::Settled as u8),
             accepts_read_only: AtomicBool::new(false),
-            established_ms,
+            established_at,
             state: Mutex::new(state),
             statistics,
         })
@@ -259,7 +260,7 @@ impl ClientConnection {
         &self,
         auth: &AuthConfig,
         session: SessionId,
-        timeout_ms: i32,
+        timeout: SessionTimeout,
         heartbeat: Arc<Heartbeat>,
         read_only: Option<bool>,
         has_writes_in_flight: bool,
@@ -272,9 +273,9 @@ impl ClientConnection {
         if has_writes_in_flight {
             state.queue.get_or_insert_default().push_write(0, LargeRequest::default());
         }
-        (state.session, state.timeout_ms, state.heartbeat) = (session, timeout_ms, Some(heartbeat));
+        (state.session, state.timeout, state.heartbeat) = (session, timeout, Some(heartbeat));
         let password = auth.session_password(session);
-        state.push_connect_response(&ConnectResponse { timeout_ms, session, password, read_only });
+        state.push_connect_response(&ConnectResponse { timeout_ms: timeout.0, session, password, read_only });
         state.statistics.last_op = Some(OpCode::CREATE_SESSION);
         state.statistics.last_cxid = -1;
         self.statistics.sent();
@@ -327,10 +328,10 @@ impl ConnectionState {
         &self.identities
     }
 
-    /// The session's timeout, ms; 0 before there is one.
+    /// The session's timeout; zero before there is one.
     #[must_use]
-    pub const fn timeout_ms(&self) -> i32 {
-        self.timeout_ms
+    pub const fn timeout(&self) -> SessionTimeout {
+        self.timeout
     }
 
     /// Bytes of the requests that are not answered yet.
@@ -492,28 +493,28 @@ impl ConnectionState {
         &mut self,
         server: &ServerStatistics,
         kind: Option<AdvancedSummary>,
-        (op, received_ms, now_ms): (OpCode, u64, u64),
+        (op, received_at, now): (OpCode, Instant, Instant),
         header: ReplyHeader,
         record: impl FnOnce(&mut Vec<u8>),
     ) {
-        let (bytes, latency_ms) = self.push_uncounted_reply((op, received_ms, now_ms), header, record);
-        server.count_reply(bytes, kind, latency_ms);
+        let (bytes, latency) = self.push_uncounted_reply((op, received_at, now), header, record);
+        server.count_reply(bytes, kind, latency);
     }
 
-    /// The same, but the caller adds the reply to the server's statistics. Returns its size in bytes and its latency in ms.
+    /// The same, but the caller adds the reply to the server's statistics. Returns its size in bytes and its latency.
     #[inline]
     pub(super) fn push_uncounted_reply(
         &mut self,
-        (op, received_ms, now_ms): (OpCode, u64, u64),
+        (op, received_at, now): (OpCode, Instant, Instant),
         header: ReplyHeader,
         record: impl FnOnce(&mut Vec<u8>),
-    ) -> (usize, u64) {
+    ) -> (usize, Millis) {
         let frame = start_reply(&mut self.out, header);
         record(&mut self.out);
         end_frame(&mut self.out, frame);
-        let latency_ms = now_ms.saturating_sub(received_ms);
-        self.statistics.count_reply(op, header.xid, header.zxid.0, now_ms, latency_ms);
-        (self.out.len() - frame - 4, latency_ms)
+        let latency = now.since(received_at);
+        self.statistics.count_reply(op, header.xid, header.zxid.0, now, latency);
+        (self.out.len() - frame - 4, latency)
     }
 
     /// Takes the audit record of a request.
@@ -522,11 +523,11 @@ impl ConnectionState {
     }
 
     /// Removes the write that was just committed from the queue. Returns false if the connection was closed meanwhile.
-    pub(super) fn pop_write(&mut self, now_ms: u64) -> bool {
+    pub(super) fn pop_write(&mut self, now: Instant) -> bool {
         if !self.is_open() {
             return false;
         }
-        let was_first = self.queue.as_mut().is_some_and(|queue| queue.pop_write(now_ms));
+        let was_first = self.queue.as_mut().is_some_and(|queue| queue.pop_write(now));
         assert!(was_first, "a write was committed that the connection does not wait for: {:?}", self.queue);
         true
     }
@@ -534,9 +535,9 @@ impl ConnectionState {
 
 /// Whether requests may be answered. If not, the connection is closed.
 #[inline]
-fn check_lease(database: &Database, connection: &ClientConnection, state: &mut ConnectionState, now_ms: u64) -> bool {
-    let confirmed_ms = database.confirmed_ms();
-    let is_valid = confirmed_ms == NO_LEASES || state.is_held() || now_ms < state.lease_end_ms(confirmed_ms);
+fn check_lease(database: &Database, connection: &ClientConnection, state: &mut ConnectionState, now: Instant) -> bool {
+    let Some(confirmed_at) = database.confirmed_at() else { return true };
+    let is_valid = state.is_held() || state.lease_end(confirmed_at).is_none_or(|end| now < end);
     if !is_valid {
         end_of_lease(connection, state);
     }
@@ -568,22 +569,22 @@ pub(super) fn answer_waiting(
     database: &Database,
     connection: &Arc<ClientConnection>,
     state: &mut ConnectionState,
-    now_ms: u64,
+    now: Instant,
     mut first: Option<IfLong<'_>>,
 ) -> usize {
     let (mut answered, mut tally) = (0, ReadTally::new(&connection.statistics));
     while let Some(read) = state.queue.as_mut().and_then(|queue| queue.pop_read()) {
-        if !check_lease(database, connection, state, now_ms) {
+        if !check_lease(database, connection, state, now) {
             break;
         }
-        let WaitingRead { header, received_ms, refusal, .. } = *read;
-        let request = ReadRequest { header, body: &read.body, identities: &read.identities, received_ms, refusal };
+        let WaitingRead { header, received_at, refusal, .. } = *read;
+        let request = ReadRequest { header, body: &read.body, identities: &read.identities, received_at, refusal };
         let if_long = match first.take() {
             Some(if_long) => if_long,
             None if state.waiting() == 0 => IfLong::Defer,
             None => IfLong::Answer,
         };
-        if !read::answer(database, connection, state, &request, (now_ms, &mut tally), if_long) {
+        if !read::answer(database, connection, state, &request, (now, &mut tally), if_long) {
             state.queue.get_or_insert_default().push_read(read, read::SLICE_BYTES);
             break;
         }

@@ -7,7 +7,7 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
-use super::activity::SLOW_MS;
+use super::activity::SLOW_REQUEST_TIME;
 use super::answer::{put_path_or_null, put_result};
 use super::audit::note_deletion;
 use super::client_connection::{ClientConnection, WriteRequest, answer_waiting};
@@ -16,7 +16,8 @@ use super::forwarded::ForwardedRequests;
 use super::trace::{trace_deletions, trace_write};
 use crate::database::session::Heartbeat;
 use crate::metrics::AdvancedSummary;
-use crate::wire::ids::{Now, SessionId, Zxid};
+use crate::time::{Instant, Now, SessionTimeout, WallTime};
+use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::{ErrorCode, OpCode, ReplyHeader};
 use crate::wire::txn::{LogEntry, Txn, TxnHeader};
 
@@ -39,14 +40,14 @@ pub enum Origin {
         connection: Arc<ClientConnection>,
         /// The new session.
         session: SessionId,
-        /// The timeout of the session, ms.
-        timeout_ms: i32,
+        /// The timeout of the session.
+        timeout: SessionTimeout,
         /// Shared with the table of sessions.
         heartbeat: Arc<Heartbeat>,
         /// The read-only flag of the response; `None` for old clients.
         read_only: Option<bool>,
-        /// When the request was first handled, monotonic clock, ms.
-        asked_ms: u64,
+        /// When the request was first handled.
+        asked_at: Instant,
     },
     /// A client that has reconnected while its session had writes in flight. Its reads wait for them.
     Reconnected(Arc<ClientConnection>),
@@ -72,7 +73,7 @@ impl Origin {
         if database.tracer().is_on()
             && let Self::Request { request, .. } = self
         {
-            trace_write(database, request, (txn, error), now.steady_ms);
+            trace_write(database, request, (txn, error), now.instant);
         }
     }
 
@@ -188,8 +189,8 @@ pub struct Applied {
 
 /// A txn that was just applied.
 struct AppliedTxn {
-    /// When its leader made it, ms since the Unix epoch.
-    time_ms: i64,
+    /// When its leader made it.
+    proposed_at: WallTime,
     /// Whether a client of this server had asked for it.
     is_own: bool,
 }
@@ -352,7 +353,7 @@ impl InFlight {
         database: &mut Database,
         forwarded: &mut ForwardedRequests,
         now: Now,
-        mut keep: impl FnMut(Zxid, Bytes, i64),
+        mut keep: impl FnMut(Zxid, Bytes, WallTime),
         wake: &mut Vec<Waker>,
     ) -> Applied {
         let mut applied = Applied::default();
@@ -363,7 +364,7 @@ impl InFlight {
                     forwarded.answer_first(database, now, wake);
                     applied.txns += 1;
                     applied.own_txns += usize::from(txn.is_own);
-                    keep(zxid, body, txn.time_ms);
+                    keep(zxid, body, txn.proposed_at);
                 }
                 InFlightItem::Sync(request, _) => request.answer(database, now, wake),
                 InFlightItem::Answer { error, origin } => origin.answer(error, database, now, wake),
@@ -371,7 +372,7 @@ impl InFlight {
         }
         if applied.txns > 0 {
             let last = database.last_zxid();
-            database.timeline.note_time(last, now.steady_ms);
+            database.timeline.note_time(last, now.instant);
         }
         applied
     }
@@ -429,12 +430,12 @@ fn apply_txn(
     if let Origin::Request { request, .. } = &origin {
         note_deletion(&request.connection, database.auth(), &entry.txn);
     }
-    if let Origin::Request { request: WriteRequest { connection, op, received_ms, .. }, .. } = &origin {
-        let took_ms = now.steady_ms.saturating_sub(*received_ms);
-        if took_ms >= SLOW_MS {
+    if let Origin::Request { request: WriteRequest { connection, op, received_at, .. }, .. } = &origin {
+        let took = now.since(*received_at);
+        if took >= SLOW_REQUEST_TIME {
             let client = (connection.address(), entry.header.session);
             let activity = &connection.statistics().activity;
-            activity.note_slow_write(client, *op, entry.txn.path(), (now.steady_ms, took_ms));
+            activity.note_slow_write(client, *op, entry.txn.path(), (now.instant, took));
         }
     }
     answer_client(&origin, database, now, wake, zxid, error, |out| {
@@ -442,7 +443,10 @@ fn apply_txn(
             put_result(request.op, &entry.txn, database.stats(), result_ops, out);
         }
     });
-    AppliedTxn { time_ms: entry.header.time_ms, is_own: !matches!(origin, Origin::NoClientRecorded) }
+    AppliedTxn {
+        proposed_at: WallTime::from_unix_millis(entry.header.time_ms),
+        is_own: !matches!(origin, Origin::NoClientRecorded),
+    }
 }
 
 fn is_moved((_, part): &(OpCode, Txn<'_>)) -> bool {
@@ -472,25 +476,25 @@ fn answer_client(
         Origin::Claim(connection) if error == ErrorCode::SESSION_MOVED => wake.extend(connection.lock().cut()),
         Origin::Claim(connection) => wake.extend(connection.claim_is_committed()),
         Origin::NoClientRecorded => {}
-        Origin::Connect { connection, session, timeout_ms, heartbeat, read_only, asked_ms } => {
+        Origin::Connect { connection, session, timeout, heartbeat, read_only, asked_at } => {
             connection.statistics().count_operation(OpCode::CREATE_SESSION);
-            let latency_ms = now.steady_ms.saturating_sub(*asked_ms);
-            connection.statistics().count_latencies(AdvancedSummary::updatelatency, latency_ms, 1);
+            let latency = now.since(*asked_at);
+            connection.statistics().count_latencies(AdvancedSummary::updatelatency, latency, 1);
             let (auth, heartbeat) = (database.auth(), Arc::clone(heartbeat));
-            wake.extend(connection.open(auth, *session, *timeout_ms, heartbeat, *read_only, false));
+            wake.extend(connection.open(auth, *session, *timeout, heartbeat, *read_only, false));
         }
         Origin::Reconnected(connection) => {
             let mut state = connection.lock();
-            if state.pop_write(now.steady_ms) {
-                let _reads = answer_waiting(database, connection, &mut state, now.steady_ms, None);
+            if state.pop_write(now.instant) {
+                let _reads = answer_waiting(database, connection, &mut state, now.instant, None);
                 connection.has_more_output(state, wake);
             }
         }
-        Origin::Request { request: WriteRequest { connection, xid, op, received_ms, .. }, .. } => {
+        Origin::Request { request: WriteRequest { connection, xid, op, received_at, .. }, .. } => {
             connection.statistics().outstanding.fetch_sub(1, Relaxed);
             let mut state = connection.lock();
             let queued = state.waiting();
-            if !state.pop_write(now.steady_ms) {
+            if !state.pop_write(now.instant) {
                 connection.statistics().count_stale_reply();
                 return;
             }
@@ -504,12 +508,12 @@ fn answer_client(
             }
             let header = ReplyHeader { xid: *xid, zxid, error };
             let kind = if *op == OpCode::SYNC { AdvancedSummary::readlatency } else { AdvancedSummary::updatelatency };
-            state.push_reply(connection.statistics(), Some(kind), (*op, *received_ms, now.steady_ms), header, record);
+            state.push_reply(connection.statistics(), Some(kind), (*op, *received_at, now.instant), header, record);
             if *op == OpCode::CLOSE_SESSION {
                 wake.extend(state.close());
                 return;
             }
-            let reads = answer_waiting(database, connection, &mut state, now.steady_ms, None);
+            let reads = answer_waiting(database, connection, &mut state, now.instant, None);
             connection.statistics().count_session_queue(queued, reads);
             connection.has_more_output(state, wake);
         }

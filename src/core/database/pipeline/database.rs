@@ -4,7 +4,7 @@ mod limits;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::Waker;
 
 use parking_lot::{Mutex, RwLock};
@@ -15,11 +15,12 @@ use super::client_connection::{ClientConnection, ConnectionState};
 use super::trace::Tracer;
 use crate::config::Config;
 use crate::database::auth::{AuthConfig, PathAccess};
-use crate::database::session::{NO_LEASES, TxnTimeline};
+use crate::database::session::TxnTimeline;
 use crate::database::storage::snapshot::SnapshotDigest;
 use crate::database::tree::{ChangeListener, Tree, TreeChange, WalkProgress};
 use crate::database::watch::{WatchKind, WatchTable, WatcherId};
 use crate::metrics::{CachedNamespace, Counter, Metrics, Namespaces, OverloadMetrics};
+use crate::time::{AtomicOptionInstant, Instant, SessionTimeout, WallTime};
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::{EventType, Perms, Stat, StoredAcl, put_event};
 use crate::wire::txn::{LogEntry, Txn, TxnDigest};
@@ -35,12 +36,12 @@ pub type SharedDatabase = Arc<RwLock<Database>>;
 pub struct Database {
     tree: Tree,
     last_zxid: Zxid,
-    /// The sessions of the log and the snapshots, with their timeouts, ms.
-    sessions: BTreeMap<SessionId, i32>,
+    /// The sessions of the log and the snapshots, with their timeouts.
+    sessions: BTreeMap<SessionId, SessionTimeout>,
     /// When txns were applied, and sessions began.
     pub timeline: TxnTimeline,
-    /// See [`Database::confirmed_ms`].
-    confirmed_ms: AtomicU64,
+    /// See [`Database::confirmed_at`].
+    confirmed_at: AtomicOptionInstant,
     watchers: Mutex<Watchers>,
     auth: Arc<AuthConfig>,
     /// Counts the changes of `auth`, from 1.
@@ -121,7 +122,12 @@ pub(super) struct Watchers {
 impl Database {
     /// A database with a tree that has applied all txns up to `last_zxid`.
     #[must_use]
-    pub fn new(tree: Tree, sessions: BTreeMap<SessionId, i32>, last_zxid: Zxid, auth: Arc<AuthConfig>) -> Self {
+    pub fn new(
+        tree: Tree,
+        sessions: BTreeMap<SessionId, SessionTimeout>,
+        last_zxid: Zxid,
+        auth: Arc<AuthConfig>,
+    ) -> Self {
         let table = WatchTable::new(tree.options().hash_seed);
         let watchers = Mutex::new(Watchers { table, connections: Vec::new(), free: Vec::new() });
         Self {
@@ -129,7 +135,7 @@ impl Database {
             last_zxid,
             sessions,
             timeline: TxnTimeline::default(),
-            confirmed_ms: AtomicU64::new(NO_LEASES),
+            confirmed_at: AtomicOptionInstant::default(),
             watchers,
             auth,
             auth_version: 1,
@@ -170,8 +176,8 @@ impl Database {
     }
 
     /// Writes the configuration of the ensemble to `/zookeeper/config`, where clients read it.
-    pub fn publish_config(&mut self, text: &str, version: i64, wall_ms: i64) {
-        self.tree.publish_config(text, version, wall_ms);
+    pub fn publish_config(&mut self, text: &str, version: i64, wall: WallTime) {
+        self.tree.publish_config(text, version, wall.unix_millis());
     }
 
     /// The tree.
@@ -186,9 +192,9 @@ impl Database {
         self.last_zxid
     }
 
-    /// The sessions of the log, with their timeouts, ms.
+    /// The sessions of the log, with their timeouts.
     #[must_use]
-    pub const fn sessions(&self) -> &BTreeMap<SessionId, i32> {
+    pub const fn sessions(&self) -> &BTreeMap<SessionId, SessionTimeout> {
         &self.sessions
     }
 
@@ -204,15 +210,16 @@ impl Database {
         self.tree = Tree::new(self.tree.options());
     }
 
-    /// The time that the leases of sessions depend on: see [`Heartbeat`](crate::database::session::Heartbeat).
+    /// The time that the leases of sessions depend on: see [`Heartbeat`](crate::database::session::Heartbeat). `None` if there are no
+    /// leases: this server expires sessions alone, or its leader confirms nothing.
     #[must_use]
-    pub fn confirmed_ms(&self) -> u64 {
-        self.confirmed_ms.load(Relaxed)
+    pub fn confirmed_at(&self) -> Option<Instant> {
+        self.confirmed_at.load(Relaxed)
     }
 
-    /// Sets [`Database::confirmed_ms`].
-    pub fn confirm(&self, confirmed_ms: u64) {
-        self.confirmed_ms.store(confirmed_ms, Relaxed);
+    /// Sets [`Database::confirmed_at`].
+    pub fn confirm(&self, confirmed_at: Option<Instant>) {
+        self.confirmed_at.store(confirmed_at, Relaxed);
     }
 
     /// How clients authenticate, and what ACLs allow.
@@ -354,7 +361,7 @@ impl Database {
         let session = entry.header.session;
         match entry.txn {
             Txn::CreateSession(timeout_ms) => {
-                self.sessions.insert(session, timeout_ms);
+                self.sessions.insert(session, SessionTimeout(timeout_ms));
             }
             Txn::CloseSession(_) => {
                 self.sessions.remove(&session);
@@ -399,7 +406,7 @@ impl Database {
     /// Begins a snapshot of the current database for a learner, and returns its number. It waits for no other snapshot.
     pub fn begin_transfer(&mut self, out: &mut Vec<u8>) -> u64 {
         self.walk += 1;
-        let sessions = self.sessions.iter().map(|(&id, &timeout_ms)| (id, timeout_ms));
+        let sessions = self.sessions.iter().map(|(&id, &timeout)| (id, timeout.0));
         self.tree.begin_walk(self.walk, sessions, out);
         self.walk
     }

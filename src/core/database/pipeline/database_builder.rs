@@ -10,6 +10,7 @@ use crate::database::auth::AuthConfig;
 use crate::database::session::TxnTimeline;
 use crate::database::storage::snapshot_body::{SnapshotBodyFault, SnapshotSink};
 use crate::database::tree::{StoredStat, Tree, TreeBuilder, TreeOptions};
+use crate::time::SessionTimeout;
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::AclBytes;
 use crate::wire::txn::{LogEntry, Txn};
@@ -23,7 +24,7 @@ pub struct DatabaseBuilder {
     loader: Box<dyn ZnodeLoader>,
     new_loader: NewZnodeLoader,
     tree: Option<Tree>,
-    sessions: BTreeMap<SessionId, i32>,
+    sessions: BTreeMap<SessionId, SessionTimeout>,
     timeline: TxnTimeline,
     last_zxid: Zxid,
     /// Whether the tree may contain effects of txns after [`DatabaseBuilder::last_zxid`].
@@ -91,7 +92,7 @@ impl DatabaseBuilder {
         self.timeline.note_session(entry);
         match entry.txn {
             Txn::CreateSession(timeout_ms) => {
-                self.sessions.insert(entry.header.session, timeout_ms);
+                self.sessions.insert(entry.header.session, SessionTimeout(timeout_ms));
             }
             Txn::CloseSession(_) => {
                 self.sessions.remove(&entry.header.session);
@@ -119,7 +120,7 @@ impl DatabaseBuilder {
         self.last_zxid = self.last_zxid.max(zxid);
     }
 
-    pub(super) fn into_parts(self) -> (Tree, BTreeMap<SessionId, i32>, TxnTimeline) {
+    pub(super) fn into_parts(self) -> (Tree, BTreeMap<SessionId, SessionTimeout>, TxnTimeline) {
         (self.tree.unwrap_or_else(|| Tree::new(self.options)), self.sessions, self.timeline)
     }
 
@@ -140,7 +141,7 @@ impl SnapshotSink for DatabaseBuilder {
     }
 
     fn session(&mut self, id: SessionId, timeout_ms: i32) {
-        self.sessions.insert(id, timeout_ms);
+        self.sessions.insert(id, SessionTimeout(timeout_ms));
     }
 
     fn acl(&mut self, key: i64, acl: AclBytes<'_>) {

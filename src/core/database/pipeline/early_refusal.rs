@@ -5,6 +5,7 @@ use super::activity::cut;
 use super::database::Database;
 use crate::database::auth::Identity;
 use crate::metrics::{ClientLimit, OverloadMetrics};
+use crate::time::Millis;
 use crate::wire::path;
 use crate::wire::proto::{ErrorCode, OpCode, Perms, Request};
 
@@ -45,10 +46,10 @@ pub(super) fn refuse_early(
     database: &Database,
     identities: &[Identity],
     (op, body): (OpCode, &[u8]),
-    waited_ms: u64,
+    waited: Millis,
 ) -> Option<RefusalReason> {
     let config = database.settings();
-    let throttled = config.throttle.op_wait_max_ms.is_some_and(|max| waited_ms > max);
+    let throttled = config.throttle.op_wait_max_ms.is_some_and(|max| waited > Millis(max));
     if throttled && op != OpCode::PING && op != OpCode::CLOSE_SESSION {
         return Some(RefusalReason::Throttled);
     }

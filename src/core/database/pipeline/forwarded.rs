@@ -10,7 +10,8 @@ use hashbrown::{HashMap, HashSet};
 use super::client_connection::ClientConnection;
 use super::commit::{Origin, SyncRequest};
 use super::database::Database;
-use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId, Zxid};
+use crate::time::{Instant, Now};
+use crate::wire::ids::{ConnectionId, LinkId, SessionId, Zxid};
 use crate::wire::proto::{ErrorCode, OpCode};
 use crate::wire::txn::TxnHeader;
 
@@ -46,8 +47,8 @@ enum ForwardedRequest {
     Sync(SyncRequest),
     /// A sync of an observer that is connected to this server.
     Relayed(LinkId),
-    /// A sync that this server sent for itself at this time, ms.
-    Probe(u64),
+    /// A sync that this server sent for itself at this time.
+    Probe(Instant),
     /// A response that needs no leader.
     Answer(ErrorCode, Origin),
 }
@@ -96,8 +97,8 @@ pub enum SyncOutcome {
     Answered,
     /// It was requested by an observer, which has to be told.
     Relayed(LinkId),
-    /// This server sent it for itself at this time, ms.
-    Probe(u64),
+    /// This server sent it for itself at this time.
+    Probe(Instant),
     /// No sync was expected: another request is older.
     OutOfTurn,
 }
@@ -131,8 +132,8 @@ impl ForwardedRequests {
     }
 
     /// Adds a sync that this server has sent for itself.
-    pub fn push_probe(&mut self, sent_ms: u64) {
-        self.queue.push_back(ForwardedRequest::Probe(sent_ms));
+    pub fn push_probe(&mut self, sent_at: Instant) {
+        self.queue.push_back(ForwardedRequest::Probe(sent_at));
     }
 
     /// Answers a request without the leader, after everything that was sent before it.
@@ -154,7 +155,7 @@ impl ForwardedRequests {
                 SyncOutcome::Answered
             }
             Some(ForwardedRequest::Relayed(link)) => SyncOutcome::Relayed(link),
-            Some(ForwardedRequest::Probe(sent_ms)) => SyncOutcome::Probe(sent_ms),
+            Some(ForwardedRequest::Probe(sent_at)) => SyncOutcome::Probe(sent_at),
             Some(other) => {
                 self.queue.push_front(other);
                 return SyncOutcome::OutOfTurn;

@@ -22,7 +22,7 @@ use super::{
     UNREAD_COUNTED_BYTES_MIN, WriteRequest,
 };
 use crate::database::auth::is_operator_action;
-use crate::wire::ids::Now;
+use crate::time::{Instant, Millis, Now};
 use crate::wire::proto::{OpCode, RequestHeader};
 
 /// A connection takes no more requests while this many wait for a write to be applied, or this many bytes of them.
@@ -81,8 +81,8 @@ pub struct IntakeOutcome {
     pub has_progressed: bool,
     /// How many bytes may be read now.
     pub readable: usize,
-    /// When the next turn is due at the latest, ms. If that is now, other connections go first.
-    pub due_ms: Option<u64>,
+    /// When the next turn is due at the latest. If that is now, other connections go first.
+    pub due: Option<Instant>,
     /// What the connection waits for.
     pub wait: Option<Wait>,
 }
@@ -180,9 +180,9 @@ impl Intake {
 impl IntakeTurn<'_> {
     /// Works for at most a few milliseconds. Returns whether there is more to do.
     pub fn advance(&mut self, now: Now) -> bool {
-        self.serve_backlog(now.steady_ms);
+        self.serve_backlog(now.instant);
         let has_more = if self.is_long_read_due() {
-            self.advance_long_read(now.steady_ms)
+            self.advance_long_read(now.instant)
         } else if self.intake.input.is_empty() {
             let (done, has_more) = self.take_frames(self.arrived, now);
             self.arrived = &self.arrived[done..];
@@ -195,24 +195,24 @@ impl IntakeTurn<'_> {
             has_more
         };
         let has_more = self.outcome.wait.is_none() && (has_more || self.is_long_read_due() || self.refill());
-        self.outcome.due_ms = has_more.then_some(now.steady_ms);
+        self.outcome.due = has_more.then_some(now.instant);
         has_more
     }
 
     /// Ends the turn, and unlocks the connection.
     #[must_use]
-    pub fn end(mut self, now_ms: u64) -> IntakeOutcome {
-        self.end_write_turn(now_ms);
+    pub fn end(mut self, now: Instant) -> IntakeOutcome {
+        self.end_write_turn(now);
         self.intake.input.extend_from_slice(self.arrived);
         if self.has_heard && self.outcome.frames == 0 && self.state.is_open() {
-            keep_alive(self.database, self.context.connection, &mut self.state, now_ms);
+            keep_alive(self.database, self.context.connection, &mut self.state, now);
         }
         if self.state.is_dismissed && self.state.phase() == ConnectionPhase::Open && self.state.waiting() == 0 {
             // The client has its whole session timeout to reconnect, however long ago its last ping was.
-            self.state.heartbeat().iter().for_each(|heartbeat| heartbeat.touch(now_ms));
+            self.state.heartbeat().iter().for_each(|heartbeat| heartbeat.touch(now));
             self.state.close_unwoken();
         }
-        self.outcome.readable = if takes_frames(&self.state) { self.plan_next_turn(now_ms) } else { 0 };
+        self.outcome.readable = if takes_frames(&self.state) { self.plan_next_turn(now) } else { 0 };
         self.intake.waiting.take_if(|waiting| waiting.is_idle());
         if matches!(self.state.phase(), ConnectionPhase::Closing | ConnectionPhase::Held { closes: true }) {
             *self.intake = Intake::default();
@@ -224,10 +224,10 @@ impl IntakeTurn<'_> {
 
     /// The last write holds the part of the write window that was used, until it is answered.
     #[inline]
-    fn end_write_turn(&mut self, now_ms: u64) {
+    fn end_write_turn(&mut self, now: Instant) {
         if let Some((mut turn, bytes)) = self.write_turn.take().filter(|(_, bytes)| *bytes > 0) {
             turn.shrink_to(bytes);
-            self.state.last_write().into_iter().zip([turn]).for_each(|(write, turn)| write.turn = Some((turn, now_ms)));
+            self.state.last_write().into_iter().zip([turn]).for_each(|(write, turn)| write.turn = Some((turn, now)));
         }
     }
 
@@ -235,7 +235,7 @@ impl IntakeTurn<'_> {
     fn take_frames(&mut self, input: &[u8], now: Now) -> (usize, bool) {
         let mut done = self.skip(input, 0);
         for _ in 0..UNTIMED_MAX {
-            let Some(next) = self.next_request(&input[done..], now.steady_ms) else { return (done, false) };
+            let Some(next) = self.next_request(&input[done..], now.instant) else { return (done, false) };
             self.outcome.frames += 1;
             if next.start.len() < next.length {
                 let (arrival, start) = (self.arrival(now), (next.start, next.length));
@@ -257,14 +257,14 @@ impl IntakeTurn<'_> {
 
     /// The request that `input` begins with, if it is to be handled now. It is incomplete only if it exceeds `jute.maxbuffer`.
     #[inline]
-    fn next_request<'i>(&mut self, input: &'i [u8], now_ms: u64) -> Option<NextRequest<'i>> {
+    fn next_request<'i>(&mut self, input: &'i [u8], now: Instant) -> Option<NextRequest<'i>> {
         if !takes_frames(&self.state) {
             return None;
         }
         // A request that has begun to wait goes on, so that a paused connection holds nothing.
         let has_begun = self.intake.waiting.as_ref().is_some_and(|waiting| waiting.has_begun());
         if !has_begun && let Some(reason) = self.context.pause(&self.state, self.outcome.frames == 0) {
-            self.outcome.wait = Some(Wait { reason, deadline_ms: None });
+            self.outcome.wait = Some(Wait { reason, deadline: None });
             return None;
         }
         let (announced, max) = (frame_length(input)?, self.context.limits.settings.frame_bytes_max);
@@ -287,7 +287,7 @@ impl IntakeTurn<'_> {
         let is_checked = if is_complete {
             // A turn covers what had arrived when it was asked for, and not the backlog behind that.
             if self.write_turn.as_ref().is_some_and(|(turn, bytes)| *bytes > 0 && bytes + length > turn.amount) {
-                self.end_write_turn(now_ms);
+                self.end_write_turn(now);
             }
             let is_small = length + self.state.waiting_bytes() <= self.context.admission.small_bytes;
             self.checks_all
@@ -297,15 +297,15 @@ impl IntakeTurn<'_> {
         } else {
             has_begun || length > large && input.len() >= large / 2
         };
-        self.outcome.wait = if is_checked { self.admit(&next, now_ms).err() } else { None };
+        self.outcome.wait = if is_checked { self.admit(&next, now).err() } else { None };
         (is_complete && self.outcome.wait.is_none()).then_some(next)
     }
 
     #[inline]
     fn handle(&mut self, next: &NextRequest<'_>, now: Now) {
         let arrival = self.arrival(now);
-        let ticket = self.intake.waiting.as_mut().and_then(|waiting| waiting.end_wait(&self.state, now.steady_ms));
-        if self.checks_all && self.drops_stale_request(next.start, arrival.waited_ms) {
+        let ticket = self.intake.waiting.as_mut().and_then(|waiting| waiting.end_wait(&self.state, now.instant));
+        if self.checks_all && self.drops_stale_request(next.start, arrival.waited) {
             return;
         }
         match receive_in(&mut self.receiver, self.database, &mut self.state, next.start, (arrival, None)) {
@@ -328,12 +328,12 @@ impl IntakeTurn<'_> {
     }
 
     #[inline]
-    fn arrival(&self, Now { steady_ms: now_ms, wall_ms }: Now) -> FrameArrival {
+    fn arrival(&self, Now { instant: now, wall }: Now) -> FrameArrival {
         let waiting = self.intake.waiting.as_deref();
-        let waited_ms = waiting.and_then(|waiting| waiting.throttled_ms).map_or(0, |since_ms| now_ms - since_ms);
+        let waited = waiting.and_then(|waiting| waiting.throttled_since).map_or(Millis::ZERO, |since| now.since(since));
         let backlog = waiting.and_then(|waiting| waiting.backlog.as_ref());
-        let renews_session = backlog.is_none_or(|backlog| backlog.is_overdue(&self.state, now_ms));
-        FrameArrival { now_ms, wall_ms, waited_ms, renews_session }
+        let renews_session = backlog.is_none_or(|backlog| backlog.is_overdue(&self.state, now));
+        FrameArrival { now, wall, waited, renews_session }
     }
 
     /// Discards what `input` has of a request that is too long, with `more` bytes of a new one. Returns the number of bytes.

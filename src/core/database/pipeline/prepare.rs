@@ -26,7 +26,8 @@ use crate::database::tree::{
     ContentCrc, QuotaUsage, StoredStat, TTL_MAX_MS, Tree, ZnodeOwner, ZnodeRef, is_quota_of_root,
 };
 use crate::metrics::Metrics;
-use crate::wire::ids::{Now, SessionId, Zxid};
+use crate::time::{Now, SessionTimeout};
+use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::jute::{JuteError, JuteWrite};
 use crate::wire::path;
 use crate::wire::proto::{
@@ -222,9 +223,9 @@ impl TxnPreparer {
     }
 
     /// Prepares a new session.
-    pub fn create_session(&mut self, now: Now, tree: &Tree, session: SessionId, timeout_ms: i32) -> Prepared {
+    pub fn create_session(&mut self, now: Now, tree: &Tree, session: SessionId, timeout: SessionTimeout) -> Prepared {
         self.txn(now, tree, Requester::of(session, 0), OpCode::CREATE_SESSION, |_, _, out| {
-            out.int(timeout_ms);
+            out.int(timeout.0);
             Ok(Box::default())
         })
     }
@@ -271,7 +272,7 @@ impl TxnPreparer {
         };
         self.last_zxid = zxid;
         let Requester { session, cxid, identities, is_local } = requester;
-        let header = TxnHeader { session, cxid, zxid, time_ms: now.wall_ms, op };
+        let header = TxnHeader { session, cxid, zxid, time_ms: now.wall.unix_millis(), op };
         let context = TxnContext { tree, identities, is_local, header };
         let mut out = std::mem::take(&mut self.arena);
         out.reserve(RECORD_BYTES);

@@ -13,7 +13,7 @@ use self::clickhouse::{Children, is_plain, put_system_znode};
 pub(super) use self::multi::{EncodedResults, IfLong, SLICE_BYTES};
 pub(super) use self::set_watches::restores_much;
 pub(super) use self::shared::{expected_response_bytes, unshared_response_bytes};
-use super::activity::SLOW_MS;
+use super::activity::SLOW_REQUEST_TIME;
 use super::answer::put_path_or_null;
 use super::client_connection::{ClientConnection, ConnectionState, ReadRequest};
 use super::database::Database;
@@ -24,6 +24,7 @@ use crate::database::auth::{AuthConfig, Identity, PathAccess, redact};
 use crate::database::tree::ZnodeRef;
 use crate::database::watch::{WantedWatch, WatchTable, WatcherId};
 use crate::metrics::AdvancedSummary;
+use crate::time::{Instant, Millis};
 use crate::wire::ids::Zxid;
 use crate::wire::jute::JuteWrite;
 use crate::wire::path::STORED_OWNER;
@@ -38,14 +39,14 @@ pub(super) fn answer(
     connection: &Arc<ClientConnection>,
     state: &mut ConnectionState,
     request: &ReadRequest<'_>,
-    (now_ms, tally): (u64, &mut ReadTally<'_>),
+    (now, tally): (Instant, &mut ReadTally<'_>),
     if_long: IfLong<'_>,
 ) -> bool {
     let op = request.header.op;
-    let took_ms = now_ms.saturating_sub(request.received_ms);
-    if took_ms >= SLOW_MS {
+    let took = now.since(request.received_at);
+    if took >= SLOW_REQUEST_TIME {
         let client = (connection.address(), state.session());
-        connection.statistics().activity.note_slow_read(client, op, request.body, (now_ms, took_ms));
+        connection.statistics().activity.note_slow_read(client, op, request.body, (now, took));
     }
     if let Some(refusal) = request.refusal {
         let (error, zxid) = match refusal {
@@ -54,13 +55,12 @@ pub(super) fn answer(
             RefusalReason::NotAllowed(error) => (error, Zxid::ZERO),
         };
         if database.tracer().is_on() {
-            TracedRequest::of_read(database, (connection, state.session()), request, now_ms)
-                .refused(request.body, error);
+            TracedRequest::of_read(database, (connection, state.session()), request, now).refused(request.body, error);
         }
         let header = ReplyHeader { xid: request.header.xid, zxid, error };
         // The C client aborts if a multi has no results, whatever the header says. ClickHouse expects none after an error.
         let has_results = op == OpCode::MULTI && refusal == RefusalReason::TooLong && !state.is_clickhouse;
-        state.push_reply(connection.statistics(), LATENCY, (op, request.received_ms, now_ms), header, |out| {
+        state.push_reply(connection.statistics(), LATENCY, (op, request.received_at, now), header, |out| {
             if has_results {
                 multi::put_result_header(op, Some(error), false, out);
                 MultiHeader::END.encode(out);
@@ -72,7 +72,7 @@ pub(super) fn answer(
     if op.kind() == OpKind::Refused && !is_clickhouse_check {
         // Clients may not use this op code (client-protocol.md 5.2).
         let header = ReplyHeader { xid: request.header.xid, zxid: Zxid(-1), error: ErrorCode::UNIMPLEMENTED };
-        state.push_reply(connection.statistics(), LATENCY, (op, request.received_ms, now_ms), header, |_| ());
+        state.push_reply(connection.statistics(), LATENCY, (op, request.received_at, now), header, |_| ());
         state.close_unwoken();
         return true;
     }
@@ -80,7 +80,7 @@ pub(super) fn answer(
     let decoded = Request::decode(op, request.body);
     if let Ok((_, Request::MultiRead(reads))) = &decoded {
         let reader = ReadContext { sets_watches: false, ..reader };
-        let is_answered = multi::answer(&reader, state, (request, reads), now_ms, if_long);
+        let is_answered = multi::answer(&reader, state, (request, reads), now, if_long);
         if is_answered {
             connection.statistics().count_operation(op);
         }
@@ -89,7 +89,7 @@ pub(super) fn answer(
     let count_operation = || connection.statistics().count_operation(op);
     let Ok((_, decoded)) = &decoded else {
         count_operation();
-        reply(database, connection, state, request, now_ms, Err(ErrorCode::MARSHALLING));
+        reply(database, connection, state, request, now, Err(ErrorCode::MARSHALLING));
         return true;
     };
     if let Request::MultiReadOfWrites = decoded {
@@ -97,7 +97,7 @@ pub(super) fn answer(
         // Apache has already begun the list of results when it finds the error, so the end of the list follows.
         let header = ReplyHeader { xid: request.header.xid, zxid: database.last_zxid(), error: ErrorCode::MARSHALLING };
         let end = |out: &mut Vec<u8>| MultiHeader::END.encode(out);
-        state.push_reply(connection.statistics(), LATENCY, (op, request.received_ms, now_ms), header, end);
+        state.push_reply(connection.statistics(), LATENCY, (op, request.received_at, now), header, end);
         return true;
     }
     let is_deferred = match decoded {
@@ -109,22 +109,22 @@ pub(super) fn answer(
         return false;
     }
     if let Request::SetWatches(wanted) = decoded {
-        reader.set_watches(state, wanted, request.received_ms, matches!(if_long, IfLong::Skip));
+        reader.set_watches(state, wanted, request.received_at, matches!(if_long, IfLong::Skip));
     }
     let answer = reader.answer(state, decoded);
     if database.tracer().is_on() {
         let result = answer.as_ref().map(|response| response.size().0).map_err(|error| *error);
-        TracedRequest::of_read(database, (connection, state.session()), request, now_ms).read(decoded, result);
+        TracedRequest::of_read(database, (connection, state.session()), request, now).read(decoded, result);
     }
     let path = decoded.read_path().filter(|_| answer.is_ok());
     let counted_bytes = match answer {
         Ok(response) if response.may_be_large() && reader.shares_responses() => {
             count_operation();
-            reader.reply_shared(state, (request, decoded), now_ms, response)
+            reader.reply_shared(state, (request, decoded), now, response)
         }
         answer => {
-            let (counted_bytes, (bytes, latency_ms)) = uncounted_reply(database, state, request, now_ms, answer);
-            tally.add(op, latency_ms, bytes);
+            let (counted_bytes, (bytes, latency)) = uncounted_reply(database, state, request, now, answer);
+            tally.add(op, latency, bytes);
             counted_bytes
         }
     };
@@ -140,11 +140,11 @@ fn reply(
     connection: &ClientConnection,
     state: &mut ConnectionState,
     request: &ReadRequest<'_>,
-    now_ms: u64,
+    now: Instant,
     answer: Result<ReadResponse<'_>, ErrorCode>,
 ) {
-    let (_, (bytes, latency_ms)) = uncounted_reply(database, state, request, now_ms, answer);
-    connection.statistics().count_reply(bytes, LATENCY, latency_ms);
+    let (_, (bytes, latency)) = uncounted_reply(database, state, request, now, answer);
+    connection.statistics().count_reply(bytes, LATENCY, latency);
 }
 
 /// The same without the server's statistics. Returns the bytes of data or names in it, and its size and latency.
@@ -153,14 +153,14 @@ fn uncounted_reply(
     database: &Database,
     state: &mut ConnectionState,
     request: &ReadRequest<'_>,
-    now_ms: u64,
+    now: Instant,
     answer: Result<ReadResponse<'_>, ErrorCode>,
-) -> (usize, (usize, u64)) {
+) -> (usize, (usize, Millis)) {
     let xid = if request.header.op == OpCode::PING { ReplyHeader::PING_XID } else { request.header.xid };
     let error = answer.as_ref().err().copied().unwrap_or(ErrorCode::OK);
     let header = ReplyHeader { xid, zxid: database.last_zxid(), error };
     let mut counted_bytes = 0;
-    let sample = state.push_uncounted_reply((request.header.op, request.received_ms, now_ms), header, |out| {
+    let sample = state.push_uncounted_reply((request.header.op, request.received_at, now), header, |out| {
         counted_bytes = answer.map_or(0, |answer| answer.encode(out));
     });
     (counted_bytes, sample)

@@ -3,13 +3,14 @@
 
 use super::statistics::{ReplySizes, ServerStatistics};
 use crate::metrics::AdvancedSummary;
+use crate::time::Millis;
 use crate::wire::proto::OpCode;
 
 /// Sums up consecutive reads of the same operation and latency. The last ones are added on drop.
 #[derive(Debug)]
 pub(super) struct ReadTally<'a> {
     statistics: &'a ServerStatistics,
-    reads: Option<(OpCode, u64, ReplySizes)>,
+    reads: Option<(OpCode, Millis, ReplySizes)>,
 }
 
 impl<'a> ReadTally<'a> {
@@ -19,21 +20,21 @@ impl<'a> ReadTally<'a> {
 
     /// Counts a read and its reply of `bytes` bytes.
     #[inline]
-    pub(super) fn add(&mut self, op: OpCode, latency_ms: u64, bytes: usize) {
+    pub(super) fn add(&mut self, op: OpCode, latency: Millis, bytes: usize) {
         match &mut self.reads {
-            Some((same_op, same_ms, sizes)) if (*same_op, *same_ms) == (op, latency_ms) => sizes.add(bytes),
+            Some((same_op, same_latency, sizes)) if (*same_op, *same_latency) == (op, latency) => sizes.add(bytes),
             _ => {
                 self.flush();
-                self.reads = Some((op, latency_ms, ReplySizes::one(bytes)));
+                self.reads = Some((op, latency, ReplySizes::one(bytes)));
             }
         }
     }
 
     #[inline]
     fn flush(&mut self) {
-        if let Some((op, latency_ms, sizes)) = self.reads.take() {
+        if let Some((op, latency, sizes)) = self.reads.take() {
             self.statistics.count_operations(op, sizes.count);
-            self.statistics.count_replies(sizes, Some(AdvancedSummary::readlatency), latency_ms);
+            self.statistics.count_replies(sizes, Some(AdvancedSummary::readlatency), latency);
         }
     }
 }
@@ -58,10 +59,10 @@ mod tests {
         let statistics = ServerStatistics::new(Arc::clone(&metrics));
         let mut tally = ReadTally::new(&statistics);
         let (get, exists) = (OpCode::GET_DATA, OpCode::EXISTS);
-        for (op, latency_ms, bytes) in
+        for (op, latency, bytes) in
             [(get, 2, 50), (get, 2, 900), (get, 2, 10), (exists, 2, 84), (get, 7, 30), (get, 7, 40)]
         {
-            tally.add(op, latency_ms, bytes);
+            tally.add(op, Millis(latency), bytes);
         }
         drop(tally);
         let counters = [Counter::op_count_get_data, Counter::op_count_exists, Counter::response_bytes];

@@ -4,16 +4,16 @@
 use super::prepare::{Prepared, TxnPreparer};
 use crate::config::Config;
 use crate::database::tree::{Tree, ZnodeId};
-use crate::wire::ids::Now;
+use crate::time::{Instant, Millis, Now};
 
 /// The progress of the checks on one leader.
 #[derive(Debug)]
 pub struct Reaper {
-    /// When the next pass begins, ms, or as soon as the current one has ended.
-    check_at_ms: u64,
+    /// When the next pass begins, or as soon as the current one has ended.
+    check_at: Instant,
     pass: Option<Pass>,
-    /// When a pass last ran, ms.
-    ran_ms: u64,
+    /// When a pass last ran.
+    ran_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -27,14 +27,15 @@ struct Pass {
 impl Reaper {
     /// The first check is one interval from `now`.
     #[must_use]
-    pub const fn new(now: Now, settings: &Config) -> Self {
-        Self { check_at_ms: now.steady_ms.saturating_add(settings.container_check_ms), pass: None, ran_ms: 0 }
+    pub fn new(now: Now, settings: &Config) -> Self {
+        Self { check_at: now.instant + Millis(settings.container_check_ms), pass: None, ran_at: None }
     }
 
     /// When [`Reaper::next_removal`] is due, if the pace allows it.
     #[must_use]
-    pub fn due_ms(&self) -> u64 {
-        (self.ran_ms + 1).max(if self.pass.is_some() { 0 } else { self.check_at_ms })
+    pub fn due(&self) -> Instant {
+        let earliest_run = self.ran_at.unwrap_or(Instant::ORIGIN) + Millis(1);
+        if self.pass.is_some() { earliest_run } else { earliest_run.max(self.check_at) }
     }
 
     /// Prepares the next txn. Returns `None` if none is due, or the pace allows no more now.
@@ -45,15 +46,16 @@ impl Reaper {
         tree: &Tree,
         prepare: &mut TxnPreparer,
     ) -> Option<Prepared> {
-        if self.pass.is_none() && now.steady_ms >= self.check_at_ms {
-            let interval_ms = settings.container_check_ms.max(1);
-            let removals_left = settings.container_per_minute_max.saturating_mul(interval_ms).div_ceil(60_000);
-            self.check_at_ms = now.steady_ms.saturating_add(interval_ms);
+        if self.pass.is_none() && now.instant >= self.check_at {
+            let interval = Millis(settings.container_check_ms.max(1));
+            let removals_left = settings.container_per_minute_max.saturating_mul(interval.0).div_ceil(60_000);
+            self.check_at = now.instant + interval;
             self.pass = Some(Pass { after: None, removals_left });
         }
         let pass = self.pass.as_mut()?;
-        self.ran_ms = now.steady_ms;
-        let mut candidates = tree.reap_candidates(pass.after, now.wall_ms, settings.container_never_used_ms);
+        self.ran_at = Some(now.instant);
+        let never_used = Millis(u64::try_from(settings.container_never_used_ms).unwrap_or(0));
+        let mut candidates = tree.reap_candidates(pass.after, now.wall, never_used);
         while pass.removals_left > 0 {
             if !prepare.pace.has_room(now) {
                 return None;

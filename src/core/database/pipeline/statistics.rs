@@ -7,6 +7,7 @@ use super::activity::Activity;
 use super::unread_answers::UnreadResponses;
 use crate::database::auth::IntendedEnsemble;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter, Metrics};
+use crate::time::{Instant, Millis};
 use crate::wire::proto::{EventType, OpCode};
 
 /// The statistics of a server, over all connections (ops-surface.md 1.3).
@@ -117,16 +118,16 @@ impl ServerStatistics {
 
     /// Counts a reply of `bytes` bytes. `kind` selects the latency metric, of reads or of updates; `None` for out-of-order
     /// replies, whose latency is not recorded.
-    pub fn count_reply(&self, bytes: usize, kind: Option<AdvancedSummary>, latency_ms: u64) {
-        self.count_replies(ReplySizes::one(bytes), kind, latency_ms);
+    pub fn count_reply(&self, bytes: usize, kind: Option<AdvancedSummary>, latency: Millis) {
+        self.count_replies(ReplySizes::one(bytes), kind, latency);
     }
 
     /// The same for several replies.
     #[inline]
-    pub(super) fn count_replies(&self, sizes: ReplySizes, kind: Option<AdvancedSummary>, latency_ms: u64) {
+    pub(super) fn count_replies(&self, sizes: ReplySizes, kind: Option<AdvancedSummary>, latency: Millis) {
         let ReplySizes { count, sum, last, min, max } = sizes;
         if let Some(kind) = kind {
-            self.count_latencies(kind, latency_ms, count);
+            self.count_latencies(kind, latency, count);
         }
         self.packets_sent.fetch_add(count, Relaxed);
         self.metrics.count(Counter::response_bytes, sum);
@@ -141,13 +142,14 @@ impl ServerStatistics {
 
     /// Counts the time from requests to their replies. `kind` is the metric of reads or that of updates.
     #[inline]
-    pub(super) fn count_latencies(&self, kind: AdvancedSummary, latency_ms: u64, times: u64) {
-        self.metrics.advanced(kind).add_times(latency_ms, times);
-        if latency_ms < self.latency_min_ms.load(Relaxed) {
-            self.latency_min_ms.fetch_min(latency_ms, Relaxed);
+    pub(super) fn count_latencies(&self, kind: AdvancedSummary, latency: Millis, times: u64) {
+        let Millis(millis) = latency;
+        self.metrics.advanced(kind).add_times(millis, times);
+        if millis < self.latency_min_ms.load(Relaxed) {
+            self.latency_min_ms.fetch_min(millis, Relaxed);
         }
-        if latency_ms > self.latency_max_ms.load(Relaxed) {
-            self.latency_max_ms.fetch_max(latency_ms, Relaxed);
+        if millis > self.latency_max_ms.load(Relaxed) {
+            self.latency_max_ms.fetch_max(millis, Relaxed);
         }
     }
 
@@ -325,8 +327,8 @@ pub struct ConnectionStatistics {
     pub last_cxid: i32,
     /// The zxid in the last reply.
     pub last_zxid: i64,
-    /// When the last reply was sent, monotonic clock, ms.
-    pub last_response_ms: u64,
+    /// When the last reply was sent.
+    pub last_response_at: Instant,
     /// How long the last request took, ms.
     pub last_latency_ms: u32,
     /// The shortest, ms.
@@ -341,17 +343,17 @@ pub struct ConnectionStatistics {
 
 impl ConnectionStatistics {
     /// Counts an answered request.
-    pub(super) fn count_reply(&mut self, op: OpCode, xid: i32, zxid: i64, now_ms: u64, latency_ms: u64) {
+    pub(super) fn count_reply(&mut self, op: OpCode, xid: i32, zxid: i64, now: Instant, latency: Millis) {
         self.sent += 1;
         self.last_op = Some(op);
         self.last_cxid = xid;
         self.last_zxid = zxid;
-        self.last_response_ms = now_ms;
-        let told_ms = u32::try_from(latency_ms).unwrap_or(u32::MAX);
-        self.last_latency_ms = told_ms;
-        self.min_latency_ms = if self.count == 0 { told_ms } else { self.min_latency_ms.min(told_ms) };
-        self.max_latency_ms = self.max_latency_ms.max(told_ms);
-        self.sum_latency_ms += latency_ms;
+        self.last_response_at = now;
+        let millis = u32::try_from(latency.0).unwrap_or(u32::MAX);
+        self.last_latency_ms = millis;
+        self.min_latency_ms = if self.count == 0 { millis } else { self.min_latency_ms.min(millis) };
+        self.max_latency_ms = self.max_latency_ms.max(millis);
+        self.sum_latency_ms += latency.0;
         self.count += 1;
     }
 }
@@ -369,17 +371,17 @@ mod tests {
             (min_ms, mean_ms, max_ms)
         };
         assert_eq!(told(), (0, 0.0, 0));
-        statistics.count_reply(9, Some(AdvancedSummary::readlatency), 1);
-        statistics.count_reply(9, Some(AdvancedSummary::updatelatency), 6);
-        statistics.count_reply(9, None, 100);
+        statistics.count_reply(9, Some(AdvancedSummary::readlatency), Millis(1));
+        statistics.count_reply(9, Some(AdvancedSummary::updatelatency), Millis(6));
+        statistics.count_reply(9, None, Millis(100));
         assert_eq!((told(), statistics.packets_sent()), ((1, 3.5, 6), 3));
         statistics.reset();
         assert_eq!((told(), metrics.advanced(AdvancedSummary::readlatency).count()), ((0, 0.0, 0), 1));
-        statistics.count_reply(9, Some(AdvancedSummary::readlatency), 2);
+        statistics.count_reply(9, Some(AdvancedSummary::readlatency), Millis(2));
         assert_eq!(told(), (2, 2.0, 2));
         metrics.reset();
         statistics.reset();
-        statistics.count_reply(9, Some(AdvancedSummary::readlatency), 4);
+        statistics.count_reply(9, Some(AdvancedSummary::readlatency), Millis(4));
         assert_eq!((told(), metrics.advanced(AdvancedSummary::readlatency).sum()), ((4, 4.0, 4), 4));
     }
 }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::client_connection::{ClientConnection, ConnectionState, ReadRequest, WriteRequest};
 use super::database::Database;
 use crate::database::auth::{AuthConfig, Identity};
+use crate::time::{Instant, Millis};
 use crate::wire::ids::SessionId;
 use crate::wire::proto::{ErrorCode, EventType, MultiOp, OpCode, Request};
 use crate::wire::txn::{LogEntry, Txn};
@@ -82,8 +83,8 @@ pub struct TraceEvent<'a> {
     pub result: Option<&'static str>,
     /// The size of the data that were written, or of the data or child names that were read.
     pub bytes: Option<usize>,
-    /// The time from the request to its response, ms.
-    pub latency_ms: Option<u64>,
+    /// The time from the request to its response.
+    pub latency: Option<Millis>,
 }
 
 /// The result of the parts of a multi that has failed because of another part.
@@ -144,8 +145,8 @@ impl Drop for RunningTrace {
 
 impl<'a> TraceEvent<'a> {
     const fn new(kind: TraceKind, session: SessionId, client: Option<TracedClient<'a>>) -> Self {
-        let (within, result, bytes, latency_ms) = (None, None, None, None);
-        Self { kind, session, client, operation: "", within, path: "", watch: false, result, bytes, latency_ms }
+        let (within, result, bytes, latency) = (None, None, None, None);
+        Self { kind, session, client, operation: "", within, path: "", watch: false, result, bytes, latency }
     }
 }
 
@@ -164,17 +165,17 @@ impl<'a> TracedRequest<'a> {
         database: &'a Database,
         (connection, session): (&ClientConnection, SessionId),
         request: &ReadRequest<'a>,
-        now_ms: u64,
+        now: Instant,
     ) -> Self {
         let client =
             TracedClient { address: connection.address(), identities: request.identities, auth: database.auth() };
-        Self::new(database, request.header.op, (session, client), now_ms.saturating_sub(request.received_ms))
+        Self::new(database, request.header.op, (session, client), now.since(request.received_at))
     }
 
-    fn new(database: &'a Database, op: OpCode, (session, client): (SessionId, TracedClient<'a>), took_ms: u64) -> Self {
+    fn new(database: &'a Database, op: OpCode, (session, client): (SessionId, TracedClient<'a>), took: Millis) -> Self {
         let within = [OpCode::MULTI, OpCode::MULTI_READ].contains(&op).then(|| name_of(op));
         let event = TraceEvent::new(TraceKind::Read, session, Some(client));
-        Self { tracer: database.tracer(), op, common: TraceEvent { within, latency_ms: Some(took_ms), ..event } }
+        Self { tracer: database.tracer(), op, common: TraceEvent { within, latency: Some(took), ..event } }
     }
 
     /// Reports a request of any kind that has failed as a whole.
@@ -285,12 +286,12 @@ pub(super) fn trace_write(
     database: &Database,
     request: &WriteRequest,
     (txn, error): (Option<&Txn<'_>>, ErrorCode),
-    now_ms: u64,
+    now: Instant,
 ) {
     let client =
         TracedClient { address: request.connection.address(), identities: &request.identities, auth: database.auth() };
-    let took_ms = now_ms.saturating_sub(request.received_ms);
-    TracedRequest::new(database, request.op, (request.session, client), took_ms).answered(&request.body, txn, error);
+    let took = now.since(request.received_at);
+    TracedRequest::new(database, request.op, (request.session, client), took).answered(&request.body, txn, error);
 }
 
 /// Reports the znodes that the server deletes by itself in a txn that is about to be applied: the ephemerals of a session

@@ -212,13 +212,19 @@ impl UnreadResponses {
 mod tests {
     use super::*;
     use crate::database::pipeline::{ConnectionPhase, ServerStatistics};
+    use crate::time::WallTime;
 
     fn own(own: usize) -> UnsentMemory {
         UnsentMemory { own, shared: 0 }
     }
 
     fn connection(id: u64) -> Arc<ClientConnection> {
-        ClientConnection::new(ConnectionId(id), ([127, 0, 0, 1], 1).into(), 0, Arc::new(ServerStatistics::default()))
+        ClientConnection::new(
+            ConnectionId(id),
+            ([127, 0, 0, 1], 1).into(),
+            WallTime::UNIX_EPOCH,
+            Arc::new(ServerStatistics::default()),
+        )
     }
 
     #[test]

@@ -3,24 +3,25 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::wire::ids::{Now, SessionId};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::SessionId;
 
 /// Sessions that have ended, each until its time is over.
 #[derive(Debug, Default)]
 pub struct EndedSessions {
     sessions: BTreeSet<SessionId>,
-    /// When each is forgotten, ms.
-    expiries: VecDeque<(u64, SessionId)>,
+    /// When each is forgotten.
+    expiries: VecDeque<(Instant, SessionId)>,
 }
 
 impl EndedSessions {
-    /// Remembers a session for at least `keep_ms`.
-    pub fn insert(&mut self, now: Now, session: SessionId, keep_ms: u64) {
-        while let Some((_, old)) = self.expiries.pop_front_if(|(at_ms, _)| *at_ms < now.steady_ms) {
+    /// Remembers a session for at least `keep_for`.
+    pub fn insert(&mut self, now: Now, session: SessionId, keep_for: Millis) {
+        while let Some((_, old)) = self.expiries.pop_front_if(|(at, _)| *at < now.instant) {
             self.sessions.remove(&old);
         }
         self.sessions.insert(session);
-        self.expiries.push_back((now.steady_ms + keep_ms, session));
+        self.expiries.push_back((now.instant + keep_for, session));
     }
 
     /// Whether this session has ended recently.

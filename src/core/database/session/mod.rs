@@ -7,7 +7,7 @@ mod timeline;
 mod tracker;
 
 pub use ended::EndedSessions;
-pub use heartbeat::{Heartbeat, NO_LEASES};
+pub use heartbeat::Heartbeat;
 pub use password::password;
 pub use timeline::TxnTimeline;
 pub use tracker::{Session, SessionOwner, SessionTimeoutBounds, Sessions};

@@ -8,13 +8,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::time::{Instant, Millis};
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::txn::{LogEntry, Txn};
 
 /// A client hears nothing for up to two thirds of its session timeout, and then has one timeout and a tick to reconnect.
 const MISSED_TIMEOUTS: u64 = 2;
-/// The txns of this many ms share a mark.
-const MARK_MS: u64 = 1000;
+/// The txns that are applied within this time share a mark.
+const MARK_SPAN: Millis = Millis(1000);
 /// On a busy server, they cover more than an hour.
 const MARKS_MAX: usize = 4096;
 
@@ -32,9 +33,9 @@ pub struct TxnTimeline {
 struct TimeMark {
     /// The last txn so far.
     last: Zxid,
-    /// The times of the first and the last txn, ms. They can be compared with those of the mark before, unless `is_first`.
-    from_ms: u64,
-    until_ms: u64,
+    /// The times of the first and the last txn. They can be compared with those of the mark before, unless `is_first`.
+    from: Instant,
+    until: Instant,
     /// Whether it is the first after an interruption.
     is_first: bool,
 }
@@ -50,26 +51,26 @@ impl TxnTimeline {
         }
     }
 
-    /// The txns up to `last` are applied at this time of the monotonic clock.
-    pub fn note_time(&mut self, last: Zxid, now_ms: u64) {
+    /// The txns up to `last` are applied at this time.
+    pub fn note_time(&mut self, last: Zxid, now: Instant) {
         let is_first = std::mem::take(&mut self.is_interrupted) || self.marks.is_empty();
         if !is_first
             && let Some(mark) = self.marks.back_mut()
-            && now_ms.saturating_sub(mark.from_ms) < MARK_MS
+            && now.since(mark.from) < MARK_SPAN
         {
             mark.last = last;
-            mark.until_ms = mark.until_ms.max(now_ms);
+            mark.until = mark.until.max(now);
             return;
         }
         self.marks.drain(..self.marks.len().saturating_sub(MARKS_MAX - 1));
-        self.marks.push_back(TimeMark { last, from_ms: now_ms, until_ms: now_ms, is_first });
+        self.marks.push_back(TimeMark { last, from: now, until: now, is_first });
     }
 
     /// The server begins to serve, or goes on after a pause, with the txns up to `last`. Sessions may have outlived their timeouts
     /// until now, so only the time from now on counts.
-    pub fn resume(&mut self, last: Zxid, now_ms: u64) {
+    pub fn resume(&mut self, last: Zxid, now: Instant) {
         self.interrupt();
-        self.note_time(last, now_ms);
+        self.note_time(last, now);
     }
 
     /// The time until the next txn does not count.
@@ -84,25 +85,25 @@ impl TxnTimeline {
         &self,
         seen: Zxid,
         (session, local_start): (SessionId, Option<Zxid>),
-        timeout_ms: i32,
-        now_ms: u64,
+        timeout: Millis,
+        now: Instant,
     ) -> Zxid {
-        let gap_ms = MISSED_TIMEOUTS * u64::from(timeout_ms.unsigned_abs());
+        let gap = MISSED_TIMEOUTS * timeout;
         let start = local_start.or_else(|| self.session_starts.get(&session).copied());
-        let too_old = self.last_before(now_ms, gap_ms);
+        let too_old = self.last_before(now, gap);
         seen.max(start.max(too_old).unwrap_or_default())
     }
 
-    /// The last txn that is more than `gap_ms` old; `None` if the marks do not reach back that far. Timeouts begin again after
+    /// The last txn that is more than `gap` old; `None` if the marks do not reach back that far. Timeouts begin again after
     /// each interruption, and so does the gap.
-    fn last_before(&self, now_ms: u64, gap_ms: u64) -> Option<Zxid> {
-        let mut end_ms = (!self.is_interrupted).then_some(now_ms);
+    fn last_before(&self, now: Instant, gap: Millis) -> Option<Zxid> {
+        let mut end = (!self.is_interrupted).then_some(now);
         for mark in self.marks.iter().rev() {
-            if end_ms.get_or_insert(mark.until_ms).saturating_sub(mark.until_ms) > gap_ms {
+            if end.get_or_insert(mark.until).since(mark.until) > gap {
                 return Some(mark.last);
             }
             if mark.is_first {
-                end_ms = None;
+                end = None;
             }
         }
         None
@@ -116,15 +117,17 @@ mod tests {
     #[test]
     fn the_watch_replay_window_excludes_elections_and_downtime() {
         let mut timeline = TxnTimeline::default();
-        (1..=60).for_each(|second| timeline.note_time(Zxid::new(1, second), 1000 * u64::from(second)));
-        assert_eq!(timeline.last_before(65_000, 10_000), Some(Zxid::new(1, 54)));
+        (1..=60).for_each(|second| {
+            timeline.note_time(Zxid::new(1, second), Instant::from_millis(1000 * u64::from(second)))
+        });
+        assert_eq!(timeline.last_before(Instant::from_millis(65_000), Millis(10_000)), Some(Zxid::new(1, 54)));
         timeline.interrupt();
-        assert_eq!(timeline.last_before(499_000, 10_000), Some(Zxid::new(1, 49)));
-        timeline.resume(Zxid::new(1, 60), 500_000);
-        assert_eq!(timeline.last_before(505_000, 10_000), Some(Zxid::new(1, 49)));
-        assert_eq!(timeline.last_before(511_000, 10_000), Some(Zxid::new(1, 60)));
+        assert_eq!(timeline.last_before(Instant::from_millis(499_000), Millis(10_000)), Some(Zxid::new(1, 49)));
+        timeline.resume(Zxid::new(1, 60), Instant::from_millis(500_000));
+        assert_eq!(timeline.last_before(Instant::from_millis(505_000), Millis(10_000)), Some(Zxid::new(1, 49)));
+        assert_eq!(timeline.last_before(Instant::from_millis(511_000), Millis(10_000)), Some(Zxid::new(1, 60)));
         timeline.interrupt();
-        assert_eq!(timeline.last_before(900_000, 10_000), Some(Zxid::new(1, 49)));
-        assert_eq!(timeline.last_before(900_000, 60_000), None);
+        assert_eq!(timeline.last_before(Instant::from_millis(900_000), Millis(10_000)), Some(Zxid::new(1, 49)));
+        assert_eq!(timeline.last_before(Instant::from_millis(900_000), Millis(60_000)), None);
     }
 }

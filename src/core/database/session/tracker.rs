@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::Heartbeat;
+use crate::time::{Instant, Millis, Now, SessionTimeout};
 use crate::wire::id_table::{HasId, IdTable};
-use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId, Zxid};
+use crate::wire::ids::{ConnectionId, LinkId, SessionId, Zxid};
 
 /// [`Sessions::expire`] returns at most this many sessions.
 const SLICE_SESSIONS: usize = 1000;
@@ -17,17 +18,17 @@ const SLICE_SESSIONS: usize = 1000;
 /// The bounds of a session timeout (CL-12).
 #[derive(Clone, Copy, Debug)]
 pub struct SessionTimeoutBounds {
-    /// `minSessionTimeout`, ms.
-    pub min_ms: i32,
-    /// `maxSessionTimeout`, ms.
-    pub max_ms: i32,
+    /// `minSessionTimeout`.
+    pub min: SessionTimeout,
+    /// `maxSessionTimeout`.
+    pub max: SessionTimeout,
 }
 
 impl SessionTimeoutBounds {
     /// The timeout of a session whose client asks for `wanted_ms`.
     #[must_use]
-    pub fn negotiate(self, wanted_ms: i32) -> i32 {
-        wanted_ms.min(self.max_ms).max(self.min_ms)
+    pub fn negotiate(self, wanted_ms: i32) -> SessionTimeout {
+        SessionTimeout(wanted_ms).min(self.max).max(self.min)
     }
 }
 
@@ -46,8 +47,8 @@ pub enum SessionOwner {
 /// A session.
 #[derive(Debug)]
 pub struct Session {
-    /// The session expires after this time without activity, ms.
-    pub timeout_ms: i32,
+    /// The session expires after this time without activity.
+    pub timeout: SessionTimeout,
     /// `None` after a restart of the server, until the client sends a request.
     pub owner: Option<SessionOwner>,
     /// Set when the session begins to close. From then on its requests are dropped.
@@ -63,7 +64,7 @@ pub struct Session {
     /// Shared with the connection.
     pub heartbeat: Arc<Heartbeat>,
     id: SessionId,
-    bucket: u64,
+    bucket: Instant,
 }
 
 impl HasId for Session {
@@ -97,40 +98,40 @@ impl Session {
 /// All sessions, by id and by deadline.
 #[derive(Debug)]
 pub struct Sessions {
-    tick_ms: u64,
+    tick: Millis,
     by_id: IdTable<Box<Session>>,
-    buckets: BTreeMap<u64, Vec<SessionId>>,
+    buckets: BTreeMap<Instant, Vec<SessionId>>,
     /// The sessions that were silent when their bucket was due, with that bucket. They are not closing yet.
-    overdue: VecDeque<(SessionId, u64)>,
-    /// The time of the last call of [`Sessions::expire_next`], ms.
-    expired_ms: u64,
+    overdue: VecDeque<(SessionId, Instant)>,
+    /// The time of the last call of [`Sessions::expire_next`].
+    expired_at: Instant,
 }
 
 impl Sessions {
-    /// No sessions; `tick_ms` is `tickTime`.
+    /// No sessions; `tick` is `tickTime`.
     #[must_use]
-    pub fn new(tick_ms: u64) -> Self {
+    pub fn new(tick: Millis) -> Self {
         let (by_id, buckets, overdue) = Default::default();
-        Self { tick_ms: tick_ms.max(1), by_id, buckets, overdue, expired_ms: 0 }
+        Self { tick: tick.max(Millis(1)), by_id, buckets, overdue, expired_at: Instant::ORIGIN }
     }
 
     /// Adds a session, or changes the timeout of an existing one. Either way it counts as active now.
-    pub fn track(&mut self, now: Now, id: SessionId, timeout_ms: i32) -> &mut Session {
-        self.track_until(now, id, timeout_ms, 0)
+    pub fn track(&mut self, now: Now, id: SessionId, timeout: SessionTimeout) -> &mut Session {
+        self.track_until(now, id, timeout, Instant::ORIGIN)
     }
 
     /// The same, but the session expires no earlier than it would have. Another server may have a lease until then.
-    pub fn extend(&mut self, now: Now, id: SessionId, timeout_ms: i32) -> &mut Session {
-        self.track_until(now, id, timeout_ms, self.get(id).map_or(0, |old| self.deadline(old)))
+    pub fn extend(&mut self, now: Now, id: SessionId, timeout: SessionTimeout) -> &mut Session {
+        self.track_until(now, id, timeout, self.get(id).map_or(Instant::ORIGIN, |old| self.deadline(old)))
     }
 
-    fn track_until(&mut self, now: Now, id: SessionId, timeout_ms: i32, earliest: u64) -> &mut Session {
-        let bucket = self.bucket(now.steady_ms, timeout_ms).max(earliest);
+    fn track_until(&mut self, now: Now, id: SessionId, timeout: SessionTimeout, earliest: Instant) -> &mut Session {
+        let bucket = self.bucket(now.instant, timeout).max(earliest);
         let buckets = &mut self.buckets;
         let session = self.by_id.get_or_insert_with(id, || {
             buckets.entry(bucket).or_default().push(id);
             Box::new(Session {
-                timeout_ms,
+                timeout,
                 owner: None,
                 closing: false,
                 needs_claim: false,
@@ -142,9 +143,9 @@ impl Sessions {
                 bucket,
             })
         });
-        session.heartbeat.touch(now.steady_ms);
+        session.heartbeat.touch(now.instant);
         // A longer timeout takes effect when the old bucket is due.
-        if timeout_ms < std::mem::replace(&mut session.timeout_ms, timeout_ms) && bucket != session.bucket {
+        if timeout < std::mem::replace(&mut session.timeout, timeout) && bucket != session.bucket {
             session.bucket = bucket;
             buckets.entry(bucket).or_default().push(id);
         }
@@ -186,18 +187,18 @@ impl Sessions {
 
     /// When [`Sessions::expire_next`] is due next.
     #[must_use]
-    pub fn next_deadline(&self) -> Option<u64> {
-        let overdue_ms = (!self.overdue.is_empty()).then_some(self.expired_ms + 1);
-        self.buckets.keys().next().copied().into_iter().chain(overdue_ms).min()
+    pub fn next_deadline(&self) -> Option<Instant> {
+        let overdue_at = (!self.overdue.is_empty()).then_some(self.expired_at + Millis(1));
+        self.buckets.keys().next().copied().into_iter().chain(overdue_at).min()
     }
 
     /// Marks the next expired session as closing, and returns it. Those that are found together come in the order of their ids. The
     /// caller may stop at any time: a session that is active again before its turn does not expire. One for which `may_expire`
     /// is false is due again after a quarter of a tick.
     pub fn expire_next(&mut self, now: Now, may_expire: &impl Fn(&Session) -> bool) -> Option<SessionId> {
-        self.expired_ms = now.steady_ms;
+        self.expired_at = now.instant;
         let mut found = Vec::new();
-        while let Some(due) = self.buckets.first_entry().filter(|due| *due.key() <= now.steady_ms) {
+        while let Some(due) = self.buckets.first_entry().filter(|due| *due.key() <= now.instant) {
             let (at, ids) = due.remove_entry();
             found.extend(ids.into_iter().map(|id| (id, at)).filter(|entry| self.is_expired(now, *entry, may_expire)));
         }
@@ -218,25 +219,25 @@ impl Sessions {
     }
 
     /// Checks a session that was taken from the bucket `at`. If it was active meanwhile, it moves to a later bucket.
-    fn is_expired(&mut self, now: Now, (id, at): (SessionId, u64), may_expire: &impl Fn(&Session) -> bool) -> bool {
+    fn is_expired(&mut self, now: Now, (id, at): (SessionId, Instant), may_expire: &impl Fn(&Session) -> bool) -> bool {
         let Some(session) = self.by_id.get_mut(id).filter(|session| session.bucket == at && !session.closing) else {
             return false;
         };
-        let bucket = match bucket(session.heartbeat.heard_ms(), session.timeout_ms, self.tick_ms) {
-            due if due <= now.steady_ms && !may_expire(session) => bucket(now.steady_ms, 0, self.tick_ms.div_ceil(4)),
+        let bucket = match (session.heartbeat.heard_at() + session.timeout.duration()).next_tick(self.tick) {
+            due if due <= now.instant && !may_expire(session) => now.instant.next_tick(self.tick.div_ceil(4)),
             due => due,
         };
-        if bucket > now.steady_ms {
+        if bucket > now.instant {
             session.bucket = bucket;
             self.buckets.entry(bucket).or_default().push(id);
         }
-        bucket <= now.steady_ms
+        bucket <= now.instant
     }
 
     /// For each tick, the sessions that will expire then unless they become active again, in the order of their ids.
     #[must_use]
-    pub fn expiry_sets(&self) -> BTreeMap<u64, Vec<SessionId>> {
-        let mut sets: BTreeMap<u64, Vec<SessionId>> = BTreeMap::new();
+    pub fn expiry_sets(&self) -> BTreeMap<Instant, Vec<SessionId>> {
+        let mut sets: BTreeMap<Instant, Vec<SessionId>> = BTreeMap::new();
         for (id, session) in self.iter() {
             sets.entry(self.deadline(session)).or_default().push(id);
         }
@@ -246,33 +247,29 @@ impl Sessions {
         sets
     }
 
-    fn deadline(&self, session: &Session) -> u64 {
-        self.bucket(session.heartbeat.heard_ms(), session.timeout_ms).max(session.bucket)
+    fn deadline(&self, session: &Session) -> Instant {
+        self.bucket(session.heartbeat.heard_at(), session.timeout).max(session.bucket)
     }
 
-    fn bucket(&self, heard_ms: u64, timeout_ms: i32) -> u64 {
-        bucket(heard_ms, timeout_ms, self.tick_ms)
+    fn bucket(&self, heard_at: Instant, timeout: SessionTimeout) -> Instant {
+        (heard_at + timeout.duration()).next_tick(self.tick)
     }
-}
-
-fn bucket(heard_ms: u64, timeout_ms: i32, tick_ms: u64) -> u64 {
-    let deadline = heard_ms + u64::try_from(timeout_ms).unwrap_or(0);
-    (deadline / tick_ms + 1) * tick_ms
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::time::WallTime;
 
-    fn at(steady_ms: u64) -> Now {
-        Now { steady_ms, wall_ms: 0 }
+    fn at(millis: u64) -> Now {
+        Now { instant: Instant::from_millis(millis), wall: WallTime::UNIX_EPOCH }
     }
 
     #[test]
     fn a_session_expires_after_its_timeout_rounded_up_to_the_next_tick() {
-        let mut sessions = Sessions::new(2000);
-        sessions.track(at(500), SessionId(1), 4000);
-        assert_eq!(sessions.next_deadline(), Some(6000));
+        let mut sessions = Sessions::new(Millis(2000));
+        sessions.track(at(500), SessionId(1), SessionTimeout(4000));
+        assert_eq!(sessions.next_deadline(), Some(at(6000).instant));
         assert_eq!(sessions.expire(at(5999)), []);
         assert_eq!(sessions.expire(at(6000)), [SessionId(1)]);
         assert!(sessions.get(SessionId(1)).is_some_and(|session| session.closing));
@@ -281,37 +278,37 @@ mod tests {
 
     #[test]
     fn a_heartbeat_keeps_a_session_alive() {
-        let mut sessions = Sessions::new(2000);
-        let heartbeat = sessions.track(at(0), SessionId(1), 4000).heartbeat.clone();
-        heartbeat.touch(3000);
+        let mut sessions = Sessions::new(Millis(2000));
+        let heartbeat = sessions.track(at(0), SessionId(1), SessionTimeout(4000)).heartbeat.clone();
+        heartbeat.touch(Instant::from_millis(3000));
         assert_eq!(sessions.expire(at(6000)), []);
-        assert_eq!(sessions.next_deadline(), Some(8000));
+        assert_eq!(sessions.next_deadline(), Some(at(8000).instant));
         assert_eq!(sessions.expire(at(8000)), [SessionId(1)]);
     }
 
     #[test]
     fn a_reconnect_with_a_shorter_timeout_expires_earlier() {
-        let mut sessions = Sessions::new(2000);
-        sessions.track(at(0), SessionId(1), 40_000);
-        sessions.track(at(1000), SessionId(1), 4000);
+        let mut sessions = Sessions::new(Millis(2000));
+        sessions.track(at(0), SessionId(1), SessionTimeout(40_000));
+        sessions.track(at(1000), SessionId(1), SessionTimeout(4000));
         assert_eq!(sessions.expire(at(6000)), [SessionId(1)]);
     }
 
     #[test]
     fn many_sessions_expire_in_slices_unless_they_return_before_their_turn() {
-        let mut sessions = Sessions::new(2000);
+        let mut sessions = Sessions::new(Millis(2000));
         for id in 1..=1002 {
-            sessions.track(at(0), SessionId(id), 4000);
+            sessions.track(at(0), SessionId(id), SessionTimeout(4000));
         }
-        assert_eq!((sessions.expire(at(6000)).len(), sessions.next_deadline()), (1000, Some(6001)));
-        sessions.extend(at(6000), SessionId(1001), 4000);
+        assert_eq!((sessions.expire(at(6000)).len(), sessions.next_deadline()), (1000, Some(at(6001).instant)));
+        sessions.extend(at(6000), SessionId(1001), SessionTimeout(4000));
         assert_eq!(sessions.expire(at(6001)), [SessionId(1002)]);
         assert_eq!(sessions.expire(at(12_000)), [SessionId(1001)]);
     }
 
     #[test]
     fn timeouts_are_clamped() {
-        let bounds = SessionTimeoutBounds { min_ms: 4000, max_ms: 40_000 };
-        assert_eq!([0, -5, 10_000, i32::MAX].map(|ms| bounds.negotiate(ms)), [4000, 4000, 10_000, 40_000]);
+        let bounds = SessionTimeoutBounds { min: SessionTimeout(4000), max: SessionTimeout(40_000) };
+        assert_eq!([0, -5, 10_000, i32::MAX].map(|ms| bounds.negotiate(ms).0), [4000, 4000, 10_000, 40_000]);
     }
 }

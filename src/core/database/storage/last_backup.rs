@@ -4,6 +4,7 @@
 //! servers ignore it.
 
 use super::disk::{Dir, Disk, read_if_exists};
+use crate::time::WallTime;
 use crate::wire::ids::Zxid;
 
 /// The name of the file.
@@ -19,6 +20,12 @@ pub struct BackupEnd {
 }
 
 impl BackupEnd {
+    /// The backup has every txn up to this time, by this server's clock.
+    #[must_use]
+    pub const fn time(self) -> WallTime {
+        WallTime::from_unix_millis(self.time_ms)
+    }
+
     /// Returns `None` if the file is missing, damaged or unreadable.
     #[must_use]
     pub fn read(disk: &dyn Disk) -> Option<Self> {

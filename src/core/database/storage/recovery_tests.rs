@@ -16,6 +16,7 @@ use crate::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot}
 use crate::database::storage::txn_log::{RECORD_OVERHEAD, put_header, put_record};
 use crate::database::storage::txns_after::{KnownHistory, TxnsAfter, find_txns_after};
 use crate::database::tree::StoredStat;
+use crate::time::WallTime;
 use crate::wire::ids::SessionId;
 use crate::wire::proto::{AclBytes, ErrorCode, OpCode};
 use crate::wire::txn::{SetDataTxn, Txn, TxnHeader};
@@ -633,14 +634,15 @@ fn errors_that_are_not_damage_are_not_repaired() {
 
 #[test]
 fn a_member_may_repair_its_files_once_a_minute_for_half_an_hour_and_then_waits_for_a_day() {
-    let (mut history, minute_ms) = (RepairHistory::default(), 60_000);
+    let mut history = RepairHistory::default();
+    let at_minute = |minute: i64| WallTime::from_unix_millis(minute * 60_000);
     for minute in 0..30 {
-        assert!(history.allows(RepairCause::Files, minute * minute_ms), "{minute}");
-        history.note(RepairCause::Files, minute * minute_ms);
+        assert!(history.allows(RepairCause::Files, at_minute(minute)), "{minute}");
+        history.note(RepairCause::Files, at_minute(minute));
     }
-    assert!(!history.allows(RepairCause::Files, 23 * 60 * minute_ms));
-    assert!(!history.allows(RepairCause::Files, -60 * minute_ms), "the clock was set back");
-    assert!(history.allows(RepairCause::Files, 24 * 60 * minute_ms));
+    assert!(!history.allows(RepairCause::Files, at_minute(23 * 60)));
+    assert!(!history.allows(RepairCause::Files, at_minute(-60)), "the clock was set back");
+    assert!(history.allows(RepairCause::Files, at_minute(24 * 60)));
 }
 
 #[path = "log_hole_tests.rs"]

@@ -17,6 +17,7 @@ use super::memory_disk::MemoryDisk;
 use super::recovery::{DatabaseOrigin, Recovered, RecoveryError, RecoveryOptions, RecoveryTarget, has_marker, recover};
 use super::remains::Remains;
 use super::snapshot_files::list_snapshots;
+use crate::time::{Millis, WallTime};
 use crate::wire::ids::{Epoch, Zxid};
 
 /// The file that exists from the first change that a repair makes until the member has joined a leader's epoch.
@@ -24,10 +25,9 @@ pub const REPAIR_MARKER: &str = "repairInProgress";
 /// The file with the times of recent repairs.
 const HISTORY_FILE: &str = "repairHistory";
 
-const MINUTE_MS: u64 = 60_000;
-const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
-/// At most this many repairs begin within this time, ms.
-const REPAIRS_MAX: [(usize, u64); 2] = [(5, 2 * MINUTE_MS), (30, DAY_MS)];
+const DAY: Millis = Millis(24 * 60 * 60 * 1000);
+/// At most this many repairs begin within this time.
+const REPAIRS_MAX: [(usize, Millis); 2] = [(5, Millis(2 * 60 * 1000)), (30, DAY)];
 /// At most this many trees are replaced in a day. A tree that differs again and again shows a bug or defective memory.
 const DIGEST_REPAIRS_MAX: usize = 2;
 
@@ -49,9 +49,9 @@ impl RepairCause {
     }
 }
 
-/// When recent repairs began (wall clock, ms), and why.
+/// When recent repairs began, and why.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct RepairHistory(Vec<(i64, RepairCause)>);
+pub struct RepairHistory(Vec<(WallTime, RepairCause)>);
 
 impl RepairHistory {
     /// Reads the file. Lines that cannot be parsed are ignored.
@@ -61,42 +61,42 @@ impl RepairHistory {
     pub fn load(disk: &dyn Disk) -> io::Result<Self> {
         let bytes = read_if_exists(disk, Dir::Snapshots, HISTORY_FILE)?.unwrap_or_default();
         let entry = |line: &str| {
-            let (at_ms, name) = line.split_once(' ')?;
+            let (at, name) = line.split_once(' ')?;
             let cause = [RepairCause::Files, RepairCause::Digest].into_iter().find(|cause| cause.name() == name)?;
-            Some((at_ms.parse().ok()?, cause))
+            Some((WallTime::from_unix_millis(at.parse().ok()?), cause))
         };
         Ok(Self(String::from_utf8_lossy(&bytes).lines().filter_map(entry).collect()))
     }
 
     fn text(&self) -> String {
-        self.0.iter().fold(String::new(), |mut text, (at_ms, cause)| {
-            let _always_fits = writeln!(text, "{at_ms} {}", cause.name());
+        self.0.iter().fold(String::new(), |mut text, (at, cause)| {
+            let _always_fits = writeln!(text, "{at} {}", cause.name());
             text
         })
     }
 
     /// The clock may have been set back since, so later times are recent too.
-    fn within(&self, span_ms: u64, wall_ms: i64) -> impl Iterator<Item = (i64, RepairCause)> {
-        self.0.iter().copied().filter(move |(at_ms, _)| at_ms.abs_diff(wall_ms) < span_ms)
+    fn within(&self, span: Millis, wall: WallTime) -> impl Iterator<Item = (WallTime, RepairCause)> {
+        self.0.iter().copied().filter(move |(at, _)| at.abs_diff(wall) < span)
     }
 
-    /// How many repairs began in the 24 hours before `wall_ms`.
+    /// How many repairs began in the 24 hours before `wall`.
     #[must_use]
-    pub fn in_last_day(&self, wall_ms: i64) -> usize {
-        self.within(DAY_MS, wall_ms).count()
+    pub fn in_last_day(&self, wall: WallTime) -> usize {
+        self.within(DAY, wall).count()
     }
 
     /// R6: whether another repair may begin.
     #[must_use]
-    pub fn allows(&self, cause: RepairCause, wall_ms: i64) -> bool {
-        let digests = self.within(DAY_MS, wall_ms).filter(|(_, cause)| *cause == RepairCause::Digest).count();
-        REPAIRS_MAX.iter().all(|(most, span_ms)| self.within(*span_ms, wall_ms).count() < *most)
+    pub fn allows(&self, cause: RepairCause, wall: WallTime) -> bool {
+        let digests = self.within(DAY, wall).filter(|(_, cause)| *cause == RepairCause::Digest).count();
+        REPAIRS_MAX.iter().all(|(most, span)| self.within(*span, wall).count() < *most)
             && (cause != RepairCause::Digest || digests < DIGEST_REPAIRS_MAX)
     }
 
     /// Adds a repair, and forgets those that no limit concerns any more.
-    pub fn note(&mut self, cause: RepairCause, wall_ms: i64) {
-        self.0 = self.within(DAY_MS, wall_ms).chain([(wall_ms, cause)]).collect();
+    pub fn note(&mut self, cause: RepairCause, wall: WallTime) {
+        self.0 = self.within(DAY, wall).chain([(wall, cause)]).collect();
     }
 }
 

@@ -6,6 +6,7 @@ use std::ops::Bound;
 use super::quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits, QuotaUsage, Quotas};
 use super::znode_table::ROOT;
 use super::{AclId, EphemeralRank, RECORD_BYTES, StoredStat, Tree, ZNODE_BYTES, ZnodeId, ZnodeOwner, java_order};
+use crate::time::{Millis, WallTime};
 use crate::wire::ids::SessionId;
 use crate::wire::jute::JuteWrite;
 use crate::wire::path::QUOTA_ROOT;
@@ -300,22 +301,22 @@ impl Tree {
         self.nodes.subtree(ROOT).map(|id| (self.nodes.path(id), ZnodeRef { tree: self, id }))
     }
 
-    /// The containers and TTL znodes after `after`, each with its path if it can be deleted at `wall_ms` (semantics.md 4.9). If
-    /// `never_used_ms` is above 0, that includes containers that never had a child in all that time.
+    /// The containers and TTL znodes after `after`, each with its path if it can be deleted at `wall` (semantics.md 4.9). If
+    /// `never_used` is above zero, that includes containers that never had a child in all that time.
     pub(crate) fn reap_candidates(
         &self,
         after: Option<ZnodeId>,
-        wall_ms: i64,
-        never_used_ms: i64,
+        wall: WallTime,
+        never_used: Millis,
     ) -> impl Iterator<Item = (ZnodeId, Option<String>)> {
         let rest = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         self.reapable.range(rest).map(move |&id| {
             let stat = self.nodes.stat(id);
-            let age_ms = wall_ms.saturating_sub(stat.mtime);
+            let age = wall.since(WallTime::from_unix_millis(stat.mtime));
             let is_due = match self.owner(id) {
-                ZnodeOwner::Container => stat.cversion > 0 || never_used_ms > 0 && age_ms > never_used_ms,
+                ZnodeOwner::Container => stat.cversion > 0 || never_used > Millis::ZERO && age > never_used,
                 // 3.5.3 accepted a TTL that is 0 after encoding. Such a znode is never deleted.
-                ZnodeOwner::Ttl(ttl_ms) => ttl_ms != 0 && age_ms > ttl_ms,
+                ZnodeOwner::Ttl(ttl_ms) => ttl_ms != 0 && age > Millis(ttl_ms.unsigned_abs()),
                 ZnodeOwner::Nobody | ZnodeOwner::Session(_) => false,
             };
             (id, (is_due && self.nodes.num_children(id) == 0).then(|| self.nodes.path(id)))

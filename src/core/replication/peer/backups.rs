@@ -10,7 +10,8 @@ use super::standalone::Standalone;
 use super::{Output, SnapshotStart};
 use crate::database::pipeline::DatabaseBuilder;
 use crate::replication::zab::EpochHistory;
-use crate::wire::ids::{Now, Zxid};
+use crate::time::Now;
+use crate::wire::ids::Zxid;
 
 /// How far the history of a server reaches.
 #[derive(Clone, PartialEq, Eq, Debug)]

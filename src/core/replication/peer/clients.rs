@@ -14,24 +14,25 @@ use crate::database::pipeline::{
 use crate::database::session::{Heartbeat, Session, SessionOwner};
 use crate::metrics::Counter;
 use crate::replication::zab::{LearnerRequest, Packet};
-use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId, Zxid};
+use crate::time::{Instant, Millis, Now, SessionTimeout};
+use crate::wire::ids::{ConnectionId, LinkId, SessionId, Zxid};
 use crate::wire::jute::JuteWrite;
 use crate::wire::proto::{ErrorCode, OpCode, Request, needs_clickhouse_leader};
 
-/// How long after its session's timeout a connection may stay silent, ms. Apache servers round up by as much. The session
+/// How long after its session's timeout a connection may stay silent. Apache servers round up by as much. The session
 /// expires before that, unless it is alive at another server.
-const SILENCE_MS: u64 = 10_000;
+const SILENCE_GRACE: Millis = Millis(10_000);
 
 /// The clients of a learner.
 #[derive(Debug)]
 pub(super) struct Clients {
     pub(super) upstream: Upstream,
-    /// When the next probe may be sent, and when the leader last responded to one, ms.
-    probe_at_ms: u64,
-    probe_answered_ms: u64,
+    /// When the next probe may be sent, and when the leader last responded to one.
+    probe_at: Instant,
+    probe_answered_at: Instant,
     known: BTreeMap<SessionId, GlobalSession>,
-    /// Disconnected sessions whose last activity has not been reported to the leader yet, with their timeouts, ms.
-    departed: Vec<(SessionId, i32)>,
+    /// Disconnected sessions whose last activity has not been reported to the leader yet, with their timeouts.
+    departed: Vec<(SessionId, SessionTimeout)>,
     /// The local sessions, if they are enabled.
     pub(super) local: Option<LocalSessions>,
     /// Clients that reconnect to a session, in the order in which the leader was asked whether it is valid.
@@ -42,17 +43,18 @@ pub(super) struct Clients {
 #[derive(Debug)]
 struct GlobalSession {
     connection: ConnectionId,
-    timeout_ms: i32,
+    timeout: SessionTimeout,
     heartbeat: Arc<Heartbeat>,
     /// The last activity that was reported to the leader.
-    told_ms: u64,
+    /// [`Instant::ORIGIN`] before the first report: an `Option` would make every session larger.
+    told_at: Instant,
 }
 
 /// A client that reconnects to a session, while the leader is asked whether it is valid.
 #[derive(Debug)]
 struct Returning {
-    timeout_ms: i32,
-    asked_ms: u64,
+    timeout: SessionTimeout,
+    asked_at: Instant,
     place: ClientPlace,
 }
 
@@ -67,13 +69,13 @@ enum ClientPlace {
 
 impl GlobalSession {
     /// The session with its timeout, if it has new activity to report to the leader. That counts as reported from now on.
-    fn take_unreported(&mut self, session: SessionId, heard_ms: u64) -> Option<(SessionId, i32)> {
-        (heard_ms > std::mem::replace(&mut self.told_ms, heard_ms)).then_some((session, self.timeout_ms))
+    fn take_unreported(&mut self, session: SessionId, heard_at: Instant) -> Option<(SessionId, SessionTimeout)> {
+        let previous = std::mem::replace(&mut self.told_at, heard_at);
+        (heard_at > previous).then_some((session, self.timeout))
     }
 
     fn is_silent(&self, now: Now) -> bool {
-        let timeout_ms = u64::try_from(self.timeout_ms).unwrap_or(0) + SILENCE_MS;
-        now.steady_ms.saturating_sub(self.heartbeat.heard_ms()) > timeout_ms
+        now.since(self.heartbeat.heard_at()) > self.timeout.duration() + SILENCE_GRACE
     }
 }
 
@@ -82,8 +84,8 @@ impl Clients {
     pub(super) fn new(core: &mut Core, upstream: Upstream) -> Self {
         Self {
             upstream,
-            probe_at_ms: 0,
-            probe_answered_ms: 0,
+            probe_at: Instant::ORIGIN,
+            probe_answered_at: Instant::ORIGIN,
             known: BTreeMap::new(),
             departed: Vec::new(),
             local: core.take_local_sessions(),
@@ -95,13 +97,13 @@ impl Clients {
     /// told only of activity that it may have missed, and of timeouts that it does not know.
     pub(super) fn take_held(&mut self, core: &mut Core) {
         let held = &core.clients.held;
-        let (is_new_epoch, reported_ms) = (held.epoch != core.role_status.epoch, held.reported_ms);
+        let (is_new_epoch, reported_at) = (held.epoch != core.role_status.epoch, held.reported_at);
         let is_fenced = is_new_epoch || [held.upstream, self.upstream] == [Upstream::Leader; 2];
         core.cut_held_if(|_| !is_fenced);
-        for HeldSession { session, connection, timeout_ms, logged_timeout_ms, heartbeat } in core.held_sessions() {
-            let told_ms =
-                if is_new_epoch && timeout_ms > logged_timeout_ms { 0 } else { reported_ms.saturating_sub(1) };
-            self.known.insert(session, GlobalSession { connection, timeout_ms, heartbeat, told_ms });
+        for HeldSession { session, connection, timeout, logged_timeout, heartbeat } in core.held_sessions() {
+            let told_at =
+                if is_new_epoch && timeout > logged_timeout { Instant::ORIGIN } else { reported_at - Millis(1) };
+            self.known.insert(session, GlobalSession { connection, timeout, heartbeat, told_at });
         }
     }
 
@@ -109,32 +111,32 @@ impl Clients {
     /// not show that. It responds to a sync when it has committed all that it had proposed.
     pub(super) fn probe(&mut self, core: &mut Core, now: Now) {
         if self.known.is_empty() || !core.quorum().keeps_connections {
-            (self.upstream, self.probe_answered_ms) = (Upstream::Older { reached_ms: now.steady_ms }, now.steady_ms);
-        } else if now.steady_ms >= self.probe_at_ms {
-            self.probe_at_ms = now.steady_ms + core.config.settings.tick_ms / 4;
+            (self.upstream, self.probe_answered_at) = (Upstream::Older { reached_at: now.instant }, now.instant);
+        } else if now.instant >= self.probe_at {
+            self.probe_at = now.instant + core.config.settings.tick() / 4;
             core.outbox.send_to_leader(&Packet::Request(LearnerRequest::probe()));
-            core.clients.forwarded.push_probe(now.steady_ms);
+            core.clients.forwarded.push_probe(now.instant);
         }
     }
 
-    /// The leader responds to the probe of `sent_ms`. After a silence it may have expired sessions and not proposed that yet, so
+    /// The leader responds to the probe of `sent_at`. After a silence it may have expired sessions and not proposed that yet, so
     /// a probe counts only if it was sent soon after a response.
-    pub(super) fn probe_answered(&mut self, core: &Core, now: Now, sent_ms: u64) {
-        let previous_ms = std::mem::replace(&mut self.probe_answered_ms, now.steady_ms);
-        if let Upstream::Older { reached_ms } = &mut self.upstream
-            && sent_ms >= previous_ms
-            && now.steady_ms - previous_ms <= core.config.settings.tick_ms
+    pub(super) fn probe_answered(&mut self, core: &Core, now: Now, sent_at: Instant) {
+        let previous_at = std::mem::replace(&mut self.probe_answered_at, now.instant);
+        if let Upstream::Older { reached_at } = &mut self.upstream
+            && sent_at >= previous_at
+            && now.since(previous_at) <= core.config.settings.tick()
         {
-            *reached_ms = sent_ms.max(*reached_ms);
+            *reached_at = sent_at.max(*reached_at);
         }
     }
 
     /// Takes the sessions that have been active since the last call. A connection that was silent for too long is
     /// closed: its client has gone to another server (client-protocol.md 3.6).
-    pub(super) fn heard(&mut self, core: &mut Core, now: Now) -> Vec<(SessionId, i32)> {
+    pub(super) fn heard(&mut self, core: &mut Core, now: Now) -> Vec<(SessionId, SessionTimeout)> {
         let mut heard = std::mem::take(&mut self.departed);
         self.known.retain(|id, session| {
-            heard.extend(session.take_unreported(*id, session.heartbeat.poll(now.steady_ms)));
+            heard.extend(session.take_unreported(*id, session.heartbeat.poll(now.instant)));
             let is_silent = session.is_silent(now);
             core.cut_connection(is_silent.then_some(session.connection));
             !is_silent
@@ -158,12 +160,12 @@ impl Clients {
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
     ) -> bool {
-        let timeout_ms = core.config.session_timeouts().negotiate(request.timeout_ms);
+        let timeout = core.config.session_timeouts().negotiate(request.timeout_ms);
         let read_only = request.read_only.map(|_| false);
         if request.session == SessionId::NONE {
             match &mut self.local {
                 Some(local) => local.create(core, now, connection, request),
-                None => self.create_session(core, now, connection, (timeout_ms, read_only)),
+                None => self.create_session(core, now, connection, (timeout, read_only)),
             }
             return false;
         }
@@ -180,7 +182,7 @@ impl Clients {
             return false;
         }
         core.clients.connections.insert(Arc::clone(connection));
-        self.ask(core, now, (session, timeout_ms), ClientPlace::Here(Arc::clone(connection), read_only));
+        self.ask(core, now, (session, timeout), ClientPlace::Here(Arc::clone(connection), read_only));
         true
     }
 
@@ -191,10 +193,10 @@ impl Clients {
         core: &mut Core,
         now: Now,
         link: LinkId,
-        (session, timeout_ms): (SessionId, i32),
+        (session, timeout): (SessionId, SessionTimeout),
     ) {
         self.close_old(core, session);
-        self.ask(core, now, (session, timeout_ms), ClientPlace::AtObserver(link));
+        self.ask(core, now, (session, timeout), ClientPlace::AtObserver(link));
     }
 
     /// Closes the connections that have this session, or have asked for it.
@@ -209,9 +211,9 @@ impl Clients {
         }
     }
 
-    fn ask(&mut self, core: &mut Core, now: Now, (session, timeout_ms): (SessionId, i32), place: ClientPlace) {
-        core.outbox.send_to_leader(&Packet::Revalidate { session, timeout_ms });
-        self.returning.entry(session).or_default().push_back(Returning { timeout_ms, asked_ms: now.steady_ms, place });
+    fn ask(&mut self, core: &mut Core, now: Now, (session, timeout): (SessionId, SessionTimeout), place: ClientPlace) {
+        core.outbox.send_to_leader(&Packet::Revalidate { session, timeout });
+        self.returning.entry(session).or_default().push_back(Returning { timeout, asked_at: now.instant, place });
     }
 
     fn create_session(
@@ -219,21 +221,27 @@ impl Clients {
         core: &mut Core,
         now: Now,
         connection: &Arc<ClientConnection>,
-        (timeout_ms, read_only): (i32, Option<bool>),
+        (timeout, read_only): (SessionTimeout, Option<bool>),
     ) {
         let session = core.new_session(|id| self.known.contains_key(&id));
-        let heartbeat = self.admit(now, session, connection.id, timeout_ms);
-        heartbeat.grant_lease(now.steady_ms, timeout_ms);
+        let heartbeat = self.admit(now, session, connection.id, timeout);
+        heartbeat.grant_lease(now.instant, timeout);
         core.clients.connections.insert(Arc::clone(connection));
-        let (connection, asked_ms) = (Arc::clone(connection), now.steady_ms);
-        let origin = Origin::Connect { connection, session, timeout_ms, heartbeat, read_only, asked_ms };
-        forward_session(core, session, timeout_ms, origin);
+        let (connection, asked_at) = (Arc::clone(connection), now.instant);
+        let origin = Origin::Connect { connection, session, timeout, heartbeat, read_only, asked_at };
+        forward_session(core, session, timeout, origin);
     }
 
-    fn admit(&mut self, now: Now, session: SessionId, connection: ConnectionId, timeout_ms: i32) -> Arc<Heartbeat> {
+    fn admit(
+        &mut self,
+        now: Now,
+        session: SessionId,
+        connection: ConnectionId,
+        timeout: SessionTimeout,
+    ) -> Arc<Heartbeat> {
         let heartbeat = Arc::new(Heartbeat::default());
-        heartbeat.touch(now.steady_ms);
-        let local = GlobalSession { connection, timeout_ms, heartbeat: Arc::clone(&heartbeat), told_ms: 0 };
+        heartbeat.touch(now.instant);
+        let local = GlobalSession { connection, timeout, heartbeat: Arc::clone(&heartbeat), told_at: Instant::ORIGIN };
         self.known.insert(session, local);
         heartbeat
     }
@@ -241,7 +249,7 @@ impl Clients {
     /// The leader says whether a session is valid. If an observer had asked, returns its connection.
     pub(super) fn revalidated(&mut self, core: &mut Core, now: Now, session: SessionId, valid: bool) -> Option<LinkId> {
         let asked = self.returning.get_mut(&session)?;
-        let Returning { timeout_ms, asked_ms, place } = asked.pop_front()?;
+        let Returning { timeout, asked_at, place } = asked.pop_front()?;
         if asked.is_empty() {
             self.returning.remove(&session);
         }
@@ -259,13 +267,13 @@ impl Clients {
             return None;
         }
         if valid {
-            let heartbeat = self.admit(now, session, connection.id, timeout_ms);
-            core.grant_lease((session, timeout_ms), &heartbeat, asked_ms);
+            let heartbeat = self.admit(now, session, connection.id, timeout);
+            core.grant_lease((session, timeout), &heartbeat, asked_at);
             // An older leader would make all syncs wait for the claim, and no write is sent again after such a leader anyway.
             if !matches!(self.upstream, Upstream::Older { .. }) {
                 claim_and_wait(core, session, &connection);
             }
-            core.open_connection(&connection, (session, timeout_ms), heartbeat, read_only);
+            core.open_connection(&connection, (session, timeout), heartbeat, read_only);
         } else {
             core.clients.connections.remove(connection.id);
             core.outbox.wake.extend(connection.refuse(read_only));
@@ -325,12 +333,12 @@ impl Clients {
         if !core.quorum().local_sessions_upgrade || !makes_ephemeral(op, body) {
             return None;
         }
-        let Session { timeout_ms, heartbeat, owner, .. } = local.remove(session)?;
-        heartbeat.grant_lease(now.steady_ms, timeout_ms);
+        let Session { timeout, heartbeat, owner, .. } = local.remove(session)?;
+        heartbeat.grant_lease(now.instant, timeout);
         if let Some(SessionOwner::Connection(connection)) = owner {
-            self.known.insert(session, GlobalSession { connection, timeout_ms, heartbeat, told_ms: 0 });
+            self.known.insert(session, GlobalSession { connection, timeout, heartbeat, told_at: Instant::ORIGIN });
         }
-        forward_session(core, session, timeout_ms, Origin::NoClientRecorded);
+        forward_session(core, session, timeout, Origin::NoClientRecorded);
         None
     }
 
@@ -349,7 +357,7 @@ impl Clients {
         if self.known.get(&session).is_some_and(|known| known.connection == connection)
             && let Some(mut known) = self.known.remove(&session)
         {
-            self.departed.extend(known.take_unreported(session, known.heartbeat.heard_ms()));
+            self.departed.extend(known.take_unreported(session, known.heartbeat.heard_at()));
         }
     }
 
@@ -361,7 +369,7 @@ impl Clients {
     }
 
     /// When [`Clients::tick`] is due.
-    pub(super) fn next_deadline(&self, core: &Core) -> Option<u64> {
+    pub(super) fn next_deadline(&self, core: &Core) -> Option<Instant> {
         self.local.as_ref().and_then(|local| local.next_deadline(core))
     }
 }
@@ -391,11 +399,11 @@ fn claim(core: &mut Core, session: SessionId, connection: &Arc<ClientConnection>
 }
 
 /// Asks the leader to create a session.
-fn forward_session(core: &mut Core, session: SessionId, timeout_ms: i32, origin: Origin) {
+fn forward_session(core: &mut Core, session: SessionId, timeout: SessionTimeout, origin: Origin) {
     let last = last_proposal(core);
     core.clients.forwarded.push(session, 0, last, origin);
     let mut body = Vec::with_capacity(4);
-    body.int(timeout_ms);
+    body.int(timeout.0);
     let op = OpCode::CREATE_SESSION;
     core.outbox.send_to_leader(&Packet::Request(LearnerRequest {
         session,

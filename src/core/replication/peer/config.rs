@@ -8,6 +8,7 @@ use crate::database::pipeline::{DatabaseLimits, PrepareConfig};
 use crate::database::session::SessionTimeoutBounds;
 use crate::metrics::Metrics;
 use crate::replication::zab::{ElectionConfig, Membership};
+use crate::time::SessionTimeout;
 use crate::wire::ids::Sid;
 
 /// The settings of any server.
@@ -34,7 +35,7 @@ pub struct PeerConfig {
 impl PeerConfig {
     pub(super) fn session_timeouts(&self) -> SessionTimeoutBounds {
         let (min_ms, max_ms) = self.settings.session_timeouts_ms();
-        SessionTimeoutBounds { min_ms, max_ms }
+        SessionTimeoutBounds { min: SessionTimeout(min_ms), max: SessionTimeout(max_ms) }
     }
 
     pub(super) fn prepare(&self) -> PrepareConfig {

@@ -32,12 +32,13 @@ use crate::replication::zab::{
     Election, Ensemble, EpochHistory, HistoryState, LeaderMessage, LearnerInfo, Oracle, Packet, PeerFeatures,
     StateSummary,
 };
-use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::{Epoch, LinkId, Sid, Zxid};
 use crate::wire::txn::TxnHeader;
 
-/// How long a server takes no part in elections if another one has its `myid`, ms: both would vote, and there could be two
+/// How long a server takes no part in elections if another one has its `myid`: both would vote, and there could be two
 /// leaders.
-const DUPLICATE_MYID_PAUSE_MS: u64 = 30_000;
+const DUPLICATE_MYID_PAUSE: Millis = Millis(30_000);
 
 /// While it synchronises, a learner asks its leader to wait for at most this multiple of `initLimit`: an Apache learner has that
 /// limit for one flush, and this one needs three.
@@ -60,14 +61,14 @@ pub(super) struct Learner {
     dialling: Dialling,
     link: LinkId,
     /// When the last packet of the leader came.
-    heard_ms: u64,
-    /// See [`Core::excused_until_ms`].
-    excused_until_ms: u64,
+    heard_at: Instant,
+    /// See [`Core::excused_until`].
+    excused_until: Option<Instant>,
     /// What the leader's notification and its LEADERINFO have shown.
     features: PeerFeatures,
-    /// Before UPTODATE: when the next heartbeat is due, and when heartbeats stop unless this server has joined the epoch, ms.
-    speak_at_ms: u64,
-    speaks_until_ms: u64,
+    /// Before UPTODATE: when the next heartbeat is due, and when heartbeats stop unless this server has joined the epoch.
+    speak_at: Instant,
+    speaks_until: Instant,
     /// What the leader has sent, and this server cannot handle yet.
     inbox: VecDeque<LeaderMessage>,
     /// The size of the txns that have arrived on this link before UPTODATE, bytes.
@@ -148,11 +149,11 @@ impl Learner {
             is_successor: false,
             link: dialling.dial(core, now),
             features: if dialling.target() == leader { features } else { PeerFeatures::Apache },
-            speak_at_ms: 0,
-            speaks_until_ms: 0,
+            speak_at: Instant::ORIGIN,
+            speaks_until: Instant::ORIGIN,
             dialling,
-            heard_ms: now.steady_ms,
-            excused_until_ms: 0,
+            heard_at: now.instant,
+            excused_until: None,
             inbox: VecDeque::new(),
             early_bytes: 0,
             asked: None,
@@ -216,12 +217,12 @@ impl Learner {
     /// The leader was reached.
     pub(super) fn leader_connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
         if link == self.link && matches!(self.phase, LearnerPhase::Connecting) {
-            self.heard_ms = now.steady_ms;
+            self.heard_at = now.instant;
             self.phase = LearnerPhase::AwaitingEpoch;
-            self.speak_at_ms = now.steady_ms + core.heartbeat_ms();
+            self.speak_at = now.instant + core.heartbeat_interval();
             // With an oracle, commits wait for a follower that is synchronising.
             let limits = if core.oracle() == Oracle::Absent { SYNC_INIT_LIMITS } else { 0 };
-            self.speaks_until_ms = now.steady_ms + limits * core.init_limit_ms();
+            self.speaks_until = now.instant + limits * core.init_limit();
             let (epoch, sid, config_version) = (core.epochs.accepted, Some(core.me().0), core.members().version());
             let info =
                 LearnerInfo { observer: self.is_observer, epoch, sid, config_version, features: PeerFeatures::OWN };
@@ -249,11 +250,11 @@ impl Learner {
 
     /// The leader would send the same again, and each synchronisation costs it, so this server pauses first.
     pub(super) fn leader_unreadable(&self, link: LinkId, reason: &str) -> Outcome {
-        const PAUSE_MS: u64 = 1000;
+        const PAUSE: Millis = Millis(1000);
         if link != self.link {
             return Ok(());
         }
-        Err(Leave::for_a_while(&format!("cannot read what server {} sends: {reason}", self.leader.0), PAUSE_MS))
+        Err(Leave::for_a_while(&format!("cannot read what server {} sends: {reason}", self.leader.0), PAUSE))
     }
 
     /// Ends the role if the leader has not admitted this server yet, and no longer means to lead (rule E7 of
@@ -285,7 +286,7 @@ impl Learner {
     fn ask_for_snapshot(&mut self, core: &mut Core, now: Now, reason: &str) -> Outcome {
         if self.asked == Some(SyncWish::Snapshot) {
             let reason = format!("synchronisation failed even after asking for a snapshot: {reason}");
-            return Err(Leave::avoiding(self.leader, core.avoid_ms(), &reason));
+            return Err(Leave::avoiding(self.leader, core.avoid_time(), &reason));
         }
         Event::AsksForSnapshot { leader: self.leader.0, reason }.report();
         self.ask_for(core, now, SyncWish::Snapshot)
@@ -313,11 +314,11 @@ impl Learner {
             return Ok(());
         }
         if self.serving().is_some() {
-            self.excused_until_ms = self.excused_until_ms.max(core.excused_until_ms(self.heard_ms, now));
+            self.excused_until = self.excused_until.max(Some(core.excused_until(self.heard_at, now)));
         } else {
             self.early_bytes += messages.iter().map(txn_bytes).sum::<usize>();
         }
-        self.heard_ms = now.steady_ms;
+        self.heard_at = now.instant;
         self.inbox.extend(messages);
         self.handle_inbox(core, now)
     }
@@ -343,7 +344,7 @@ impl Learner {
                     )));
                 }
                 LeaderMessage::Packet(Packet::Unleased(times)) if self.features.tracks_unleased() => {
-                    let list = times.into_iter().map(|(sid, ms)| (sid, now.steady_ms.saturating_add(ms))).collect();
+                    let list = times.into_iter().map(|(sid, ms)| (sid, now.instant + Millis(ms))).collect();
                     // Before UPTODATE, the record is written ahead of the history anyway.
                     if self.serving().is_some() {
                         core.store_unleased(list);
@@ -380,7 +381,7 @@ impl Learner {
             (LearnerPhase::AwaitingEpoch, Packet::DuplicateMyid) => Err(Leave::for_a_while(
                 "another server with the same myid follows the leader, so this one stays out of the ensemble for 30 s; \
                  give one of them a different myid and its own server.N entry",
-                DUPLICATE_MYID_PAUSE_MS,
+                DUPLICATE_MYID_PAUSE,
             )),
             (LearnerPhase::AwaitingSync(_), Packet::Diff(_) | Packet::Trunc(_))
                 if self.asked == Some(SyncWish::Snapshot)
@@ -389,7 +390,7 @@ impl Learner {
             {
                 Err(Leave::avoiding(
                     self.leader,
-                    core.avoid_ms(),
+                    core.avoid_time(),
                     "the leader did not send the snapshot that this server needs",
                 ))
             }
@@ -437,7 +438,7 @@ impl Learner {
         let (number, accepted) = (epoch.number, core.epochs.accepted);
         if number < accepted {
             let reason = format!("the leader's epoch {number} is older than the accepted epoch {accepted}");
-            return Err(Leave::avoiding(self.leader, core.avoid_ms(), &reason));
+            return Err(Leave::avoiding(self.leader, core.avoid_time(), &reason));
         }
         if number == accepted {
             self.acknowledge_epoch(core, epoch, false);
@@ -467,12 +468,12 @@ impl Learner {
         match (&mut self.phase, file) {
             (LearnerPhase::AcceptingEpoch(accepted), EpochFile::Accepted) if accepted.number == epoch => {
                 let accepted = std::mem::take(accepted);
-                self.heard_ms = now.steady_ms;
+                self.heard_at = now.instant;
                 self.acknowledge_epoch(core, accepted, true);
             }
             (LearnerPhase::Synchronising(synchronisation), EpochFile::Current) => {
                 if synchronisation.epoch_joined(core, epoch) {
-                    self.heard_ms = now.steady_ms;
+                    self.heard_at = now.instant;
                     core.finish_repair(now);
                 }
             }
@@ -495,8 +496,8 @@ impl Learner {
     /// Packets from an observer that learns from this server.
     pub(super) fn observer_packets(&mut self, core: &mut Core, now: Now, link: LinkId, packets: Vec<Packet>) {
         let Some(Serving { observers: Some(observers), clients, .. }) = self.serving_mut() else { return };
-        for (session, timeout_ms) in observers.packets(core, now, link, packets) {
-            clients.observer_asks(core, now, link, (session, timeout_ms));
+        for (session, timeout) in observers.packets(core, now, link, packets) {
+            clients.observer_asks(core, now, link, (session, timeout));
         }
     }
 
@@ -540,63 +541,65 @@ impl Learner {
             LearnerPhase::Serving(serving) => serving.tick(core, now),
             _ => {}
         }
-        if self.next_heartbeat_ms().is_some_and(|at| at <= now.steady_ms) {
-            self.speak_at_ms = now.steady_ms + core.heartbeat_ms();
+        if self.next_heartbeat().is_some_and(|at| at <= now.instant) {
+            self.speak_at = now.instant + core.heartbeat_interval();
             core.outbox.report_sessions(Zxid::ZERO, Vec::new());
         }
-        if now.steady_ms < self.silence_until_ms(core) {
+        if self.silence_until(core).is_none_or(|until| now.instant < until) {
             return Ok(());
         }
-        let reason = format!("the leader has sent nothing for {} ms", now.steady_ms - self.heard_ms);
+        let reason = format!("the leader has sent nothing for {} ms", now.since(self.heard_at));
         if self.serving().is_some() {
             core.detector.timed_out(now, self.leader);
             return Err(Leave::without(self.dialling.target(), reason));
         }
-        core.detector.failed_joins.fail(now.steady_ms);
-        Err(Leave::avoiding(self.dialling.target(), core.avoid_ms(), &reason))
+        core.detector.failed_joins.fail(now.instant);
+        Err(Leave::avoiding(self.dialling.target(), core.avoid_time(), &reason))
     }
 
     /// When this server next tells the leader that it is still synchronising.
-    fn next_heartbeat_ms(&self) -> Option<u64> {
+    fn next_heartbeat(&self) -> Option<Instant> {
         let (LearnerPhase::Truncating(synchronisation) | LearnerPhase::Synchronising(synchronisation)) = &self.phase
         else {
             return None;
         };
-        let goes_on = synchronisation.has_joined() || self.speak_at_ms < self.speaks_until_ms;
-        (self.features.has_early_heartbeats() && goes_on).then_some(self.speak_at_ms)
+        let goes_on = synchronisation.has_joined() || self.speak_at < self.speaks_until;
+        (self.features.has_early_heartbeats() && goes_on).then_some(self.speak_at)
     }
 
     /// How long the leader may be silent. While this server connects, [`Dialling`] has a limit of its own.
-    fn silence_until_ms(&self, core: &Core) -> u64 {
-        let limit_ms = match &self.phase {
-            LearnerPhase::Connecting => return u64::MAX,
-            LearnerPhase::Synchronising(synchronisation) if synchronisation.has_joined() => core.sync_limit_ms(),
-            LearnerPhase::Serving(_) => core.sync_limit_ms(),
-            _ => core.init_limit_ms(),
+    fn silence_until(&self, core: &Core) -> Option<Instant> {
+        let limit = match &self.phase {
+            LearnerPhase::Connecting => return None,
+            LearnerPhase::Synchronising(synchronisation) if synchronisation.has_joined() => core.sync_limit(),
+            LearnerPhase::Serving(_) => core.sync_limit(),
+            _ => core.init_limit(),
         };
-        let until_ms = self.heard_ms + limit_ms;
-        let timeout_ms = match &self.phase {
-            LearnerPhase::Serving(_) if self.features.has_leases() => core.silence_max_ms(),
-            LearnerPhase::Serving(_) => return until_ms,
+        let until = self.heard_at + limit;
+        let timeout = match &self.phase {
+            LearnerPhase::Serving(_) if self.features.has_leases() => core.silence_max(),
+            LearnerPhase::Serving(_) => return Some(until),
             // A long transfer that every hiccup restarts would never end.
-            LearnerPhase::Synchronising(synchronisation) if synchronisation.is_by_snapshot => return until_ms,
-            _ if self.features.has_early_heartbeats() => core.join_timeout_ms(core.silence_max_ms()),
+            LearnerPhase::Synchronising(synchronisation) if synchronisation.is_by_snapshot => return Some(until),
+            _ if self.features.has_early_heartbeats() => core.join_timeout(core.silence_max()),
             LearnerPhase::AwaitingEpoch if self.is_successor && self.dialling.target() == self.leader => {
-                core.join_timeout_ms(core.silence_max_ms())
+                core.join_timeout(core.silence_max())
             }
-            _ => return until_ms,
+            _ => return Some(until),
         };
-        until_ms.min(self.excused_until_ms.max(self.heard_ms.max(core.pauses.listening_since_ms()) + timeout_ms))
+        let timed_out_at = self.heard_at.max(core.pauses.listening_since()) + timeout;
+        let failed_at = self.excused_until.map_or(timed_out_at, |excused| excused.max(timed_out_at));
+        Some(until.min(failed_at))
     }
 
     /// When [`Learner::tick`] is due.
-    pub(super) fn next_deadline(&self, core: &Core) -> u64 {
-        let phase_ms = match &self.phase {
+    pub(super) fn next_deadline(&self, core: &Core) -> Option<Instant> {
+        let phase_due = match &self.phase {
             LearnerPhase::Connecting => Some(self.dialling.next_deadline()),
             LearnerPhase::Serving(serving) => serving.next_deadline(core),
-            _ => self.next_heartbeat_ms(),
+            _ => self.next_heartbeat(),
         };
-        self.silence_until_ms(core).min(phase_ms.unwrap_or(u64::MAX))
+        self.silence_until(core).into_iter().chain(phase_due).min()
     }
 }
 

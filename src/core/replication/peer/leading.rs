@@ -44,7 +44,8 @@ use crate::database::session::SessionOwner;
 use crate::events::Event;
 use crate::metrics::{BasicSummary, Counter};
 use crate::replication::zab::{Acks, HistoryState, LoggedTxn, MemberCard, MoveMessage, Packet};
-use crate::wire::ids::{Epoch, LinkId, Now, SessionId, Sid, Zxid};
+use crate::time::{Instant, Millis, Now, earliest};
+use crate::wire::ids::{Epoch, LinkId, SessionId, Sid, Zxid};
 use crate::wire::proto::OpCode;
 
 /// The role of a server that an ensemble has elected.
@@ -63,11 +64,11 @@ pub(super) struct Leader {
     confirmation: Confirmation,
     unleased: Unleased,
     /// When learners are pinged next.
-    ping_at_ms: u64,
+    ping_at: Instant,
     digests: DigestPolls,
-    elected_ms: u64,
+    elected_at: Instant,
     /// Until when supporters that have not connected are expected.
-    expects_until_ms: u64,
+    expects_until: Instant,
     /// Set once this leader begins to step down for a member that has data. From then on it commits nothing.
     giving_way: Option<GivingWay>,
 }
@@ -99,8 +100,8 @@ impl LeaderPhase {
 
 impl Leader {
     /// Begins to lead: after an election, or because the last leader has named this server its successor. A quorum has to
-    /// connect within `timeout_ms`.
-    pub(super) fn begin(core: &mut Core, now: Now, timeout_ms: u64) -> Self {
+    /// connect within `timeout`.
+    pub(super) fn begin(core: &mut Core, now: Now, timeout: Millis) -> Self {
         assert!(
             core.provenance.state == HistoryState::Known,
             "a server leads with a {:?} history",
@@ -109,7 +110,7 @@ impl Leader {
         assert!(core.is_settled(), "a server leads before its history is on disk");
         core.outbox.after_log(Output::Listen(Some(LearnerPort::Quorum)));
         let mut leader = Self {
-            phase: LeaderPhase::Discovery(Discovery::begin(core, now.steady_ms + timeout_ms)),
+            phase: LeaderPhase::Discovery(Discovery::begin(core, now.instant + timeout)),
             learners: LearnerHandlers::new(),
             first_links: BTreeMap::new(),
             duplicates: Duplicates::new(),
@@ -117,10 +118,10 @@ impl Leader {
             announced: BTreeMap::new(),
             confirmation: Confirmation::default(),
             unleased: Unleased::default(),
-            ping_at_ms: now.steady_ms + core.heartbeat_ms(),
+            ping_at: now.instant + core.heartbeat_interval(),
             digests: DigestPolls::new(core),
-            elected_ms: now.steady_ms,
-            expects_until_ms: now.steady_ms + timeout_ms,
+            elected_at: now.instant,
+            expects_until: now.instant + timeout,
             giving_way: None,
         };
         // This server may be a quorum by itself.
@@ -235,10 +236,8 @@ impl Leader {
     /// The followers that have this leader's history. A server that has become an observer, and has not heard of it yet, does
     /// not count: it will connect again as an observer.
     fn followers(&self, core: &Core, now: Now) -> BTreeSet<Sid> {
-        let timeout_ms = core.sync_limit_ms();
-        let is_alive = |learner: &&LearnerHandler| {
-            learner.is_synced() && now.steady_ms.saturating_sub(learner.heard_ms) <= timeout_ms
-        };
+        let timeout = core.sync_limit();
+        let is_alive = |learner: &&LearnerHandler| learner.is_synced() && now.since(learner.heard_at) <= timeout;
         let followers = self.learners.values().filter(is_alive).filter_map(LearnerHandler::follower);
         followers.filter(|sid| !core.members().is_observer(*sid)).collect()
     }
@@ -246,7 +245,7 @@ impl Leader {
     /// A learner has connected.
     pub(super) fn learner_connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
         core.outbox.learner_connected(link);
-        self.learners.insert(link, LearnerHandler::new(link, now.steady_ms));
+        self.learners.insert(link, LearnerHandler::new(link, now.instant));
     }
 
     /// A learner's connection is gone.
@@ -259,7 +258,7 @@ impl Leader {
             self.acks.forget(sid);
         }
         // The quorum may have needed it; or it was the last one that had to hear of the next leader.
-        self.check_quorum_at(0);
+        self.check_quorum_at(Instant::ORIGIN);
         self.report_status(core);
         // Without it, the quorum may need a learner that could wait before.
         self.synchronise_waiting(core);
@@ -288,9 +287,9 @@ impl Leader {
         let has_acks = packets.iter().any(|packet| matches!(packet, Packet::Ack(_)));
         if let Some(learner) = self.learners.get_mut(&link) {
             if learner.is_serving() {
-                learner.excused_until_ms = learner.excused_until_ms.max(core.excused_until_ms(learner.heard_ms, now));
+                learner.excused_until = learner.excused_until.max(Some(core.excused_until(learner.heard_at, now)));
             }
-            learner.heard_ms = now.steady_ms;
+            learner.heard_at = now.instant;
         }
         for packet in packets {
             let Some(learner) = self.learners.get_mut(&link) else { break };
@@ -362,7 +361,7 @@ impl Leader {
             }
             // The session may have been created by a request that was deferred, and that this leader has dropped.
             Packet::Revalidate { .. } if self.is_handing_over() => {}
-            Packet::Revalidate { session, timeout_ms } => {
+            Packet::Revalidate { session, timeout } => {
                 let (owner, barrier) = (self.owner(link), self.unleased.barrier);
                 let makes_no_claims = self.learners.get(&link).is_some_and(|learner| !learner.features.is_zkd());
                 let Some(coordinator) = self.coordinator_mut() else { return Ok(()) };
@@ -370,7 +369,7 @@ impl Leader {
                     coordinator.propose_nothing(core, now)?;
                 }
                 core.config.metrics.count(Counter::revalidate_count, 1);
-                let valid = coordinator.revalidate(core, now, owner, (session, timeout_ms));
+                let valid = coordinator.revalidate(core, now, owner, (session, timeout));
                 if valid && takes_writes && makes_no_claims {
                     coordinator.claim_for_learner(core, now, session)?;
                 }
@@ -434,7 +433,7 @@ impl Leader {
         let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < LearnerStage::Synced) else {
             return;
         };
-        learner.heard_ms = now.steady_ms;
+        learner.heard_at = now.instant;
         if let LeaderPhase::Establishment(establishment) = &mut self.phase
             && learner.follower().is_some_and(|sid| core.membership().is_voter(sid))
         {
@@ -472,7 +471,7 @@ impl Leader {
             elected: Some(core.me()),
             learners: learner_statuses(&self.learners, core.membership()),
             since: broadcast.epoch.zxid(),
-            since_ms: broadcast.since_ms,
+            serving_since: broadcast.since,
             ..RoleStatus::default()
         });
     }
@@ -485,13 +484,13 @@ impl Leader {
             broadcast.coordinator.tick(core, now, |session| self.unleased.may_expire(session))?;
         }
         self.admit_duplicates(core, now)?;
-        if let Some((until_ms, awaited)) = self.timeout()
-            && now.steady_ms >= until_ms
+        if let Some((until, awaited)) = self.timeout()
+            && now.instant >= until
         {
             return Err(Leave::because(format!("this leader timed out waiting for {awaited}")));
         }
-        if now.steady_ms >= self.ping_at_ms {
-            self.ping_at_ms = now.steady_ms + core.heartbeat_ms();
+        if now.instant >= self.ping_at {
+            self.ping_at = now.instant + core.heartbeat_interval();
             self.update_unleased(core, now);
             self.report_unheard(core, now);
             self.check_disk(core, now)?;
@@ -508,10 +507,10 @@ impl Leader {
     }
 
     /// Until the epoch has begun: when this leader times out, and what it waits for.
-    const fn timeout(&self) -> Option<(u64, &'static str)> {
+    const fn timeout(&self) -> Option<(Instant, &'static str)> {
         match &self.phase {
-            LeaderPhase::Discovery(discovery) => Some((discovery.until_ms, "a quorum to connect")),
-            LeaderPhase::Establishment(establishment) => Some((establishment.until_ms, establishment.awaited())),
+            LeaderPhase::Discovery(discovery) => Some((discovery.until, "a quorum to connect")),
+            LeaderPhase::Establishment(establishment) => Some((establishment.until, establishment.awaited())),
             LeaderPhase::Broadcast(_) => None,
         }
     }
@@ -520,19 +519,17 @@ impl Leader {
     fn ping(&mut self, core: &mut Core, now: Now) {
         let last_proposal = self.epoch().map(|_| core.log.last);
         // The next leader relies on this limit, however long this server has been stopped (C7).
-        let confirmed_ms = self
-            .broadcast()
-            .map_or(now.steady_ms, |broadcast| broadcast.since_ms)
-            .max(core.database.read().confirmed_ms());
-        let is_unconfirmed = now.steady_ms.saturating_sub(confirmed_ms) > core.sync_limit_ms();
+        let began_at = self.broadcast().map_or(now.instant, |broadcast| broadcast.since);
+        let confirmed_at = core.database.read().confirmed_at();
+        let is_unconfirmed = confirmed_at.is_some_and(|at| now.since(at.max(began_at)) > core.sync_limit());
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {
-            if let Some(reason) = learner.late(core, now.steady_ms) {
+            if let Some(reason) = learner.late(core, now.instant) {
                 late.push((*link, reason));
             } else if is_unconfirmed && learner.is_serving() && !learner.features.has_leases() {
                 late.push((*link, "it has no leases, and no quorum has confirmed this leader for syncLimit"));
             }
-            learner.note_missing_ack(now.steady_ms, last_proposal);
+            learner.note_missing_ack(now.instant, last_proposal);
             if learner.is_forwarded_to() && learner.is_observer() {
                 core.outbox.send_to_learner(*link, &self.confirmation.ping());
             }
@@ -547,12 +544,13 @@ impl Leader {
     }
 
     /// When [`Leader::tick`] is due.
-    pub(super) fn next_deadline(&self, core: &Core) -> u64 {
+    pub(super) fn next_deadline(&self, core: &Core) -> Instant {
         if self.can_admit_duplicate() {
-            return 0;
+            return Instant::ORIGIN;
         }
-        let phase_ms = self.broadcast().map(|broadcast| broadcast.next_deadline(core));
-        let phase_ms = phase_ms.or_else(|| self.timeout().map(|(until_ms, _)| until_ms)).unwrap_or(u64::MAX);
-        phase_ms.min(self.ping_at_ms).min(self.giving_way.map_or(u64::MAX, |giving_way| giving_way.until_ms))
+        let phase_due = self.broadcast().map(|broadcast| broadcast.next_deadline(core));
+        let phase_due = phase_due.or_else(|| self.timeout().map(|(until, _)| until));
+        let due = earliest(self.ping_at, phase_due);
+        earliest(due, self.giving_way.map(|giving_way| giving_way.until))
     }
 }

@@ -8,7 +8,8 @@ use super::outbox::Outbox;
 use super::role_status::LearnerStatus;
 use crate::events::Event;
 use crate::replication::zab::{Ensemble, LearnerInfo, Membership, Packet, PeerFeatures};
-use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::{Epoch, LinkId, Sid, Zxid};
 
 /// How far a learner has come (zab.md 3, 4, 6).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -50,9 +51,9 @@ pub(super) struct LearnerHandler {
     /// Whether its connection comes from an address in its `server.N` entry.
     pub(super) has_configured_address: bool,
     /// When its last packet came.
-    pub(super) heard_ms: u64,
-    /// See [`Core::excused_until_ms`].
-    pub(super) excused_until_ms: u64,
+    pub(super) heard_at: Instant,
+    /// See [`Core::excused_until`].
+    pub(super) excused_until: Option<Instant>,
     /// The last txn that it has acknowledged.
     pub(super) acked: Zxid,
     /// The last committed txn that it was sent before NEWLEADER. For these it sends no ACK.
@@ -69,8 +70,8 @@ pub(super) struct LearnerHandler {
     pub(super) last_expiry: Zxid,
     /// Whether it was sent the last UNHEARD of this epoch, which is empty.
     pub(super) knows_all_heard: bool,
-    /// Since when it has served without falling silent or behind, ms.
-    pub(super) steady_since_ms: Option<u64>,
+    /// Since when it has served without falling silent or behind.
+    pub(super) steady_since: Option<Instant>,
     /// COMMITs that are sent after UPTODATE. If the learner does not come that far within initLimit, it is disconnected.
     held_commits: Vec<Packet>,
 }
@@ -78,14 +79,14 @@ pub(super) struct LearnerHandler {
 #[derive(Clone, Copy, Debug)]
 struct MissingAck {
     zxid: Zxid,
-    since_ms: u64,
+    since: Instant,
     /// From when the delay counts towards `syncLimit`.
-    blamed_ms: u64,
+    blamed_at: Instant,
 }
 
 impl LearnerHandler {
-    pub(super) fn new(link: LinkId, now_ms: u64) -> Self {
-        Self { link, heard_ms: now_ms, ..Self::default() }
+    pub(super) fn new(link: LinkId, now: Instant) -> Self {
+        Self { link, heard_at: now, ..Self::default() }
     }
 
     /// FOLLOWERINFO or OBSERVERINFO: it has said who it is.
@@ -141,7 +142,7 @@ impl LearnerHandler {
     /// Sends UNLEASED, if it understands that.
     pub(super) fn send_unleased(&self, core: &mut Core) {
         let Some(list) = core.provenance.unleased.as_ref().filter(|_| self.features.tracks_unleased()) else { return };
-        let times = list.iter().map(|(sid, until_ms)| (*sid, until_ms.saturating_sub(core.pauses.last_input_ms())));
+        let times = list.iter().map(|(sid, until)| (*sid, until.since(core.pauses.last_input_at()).0));
         core.outbox.send_to_learner(self.link, &Packet::Unleased(times.collect()));
     }
 
@@ -150,7 +151,7 @@ impl LearnerHandler {
         outbox.let_learner_serve(self.link);
         self.held_commits.drain(..).for_each(|commit| outbox.send_to_learner(self.link, &commit));
         self.stage = LearnerStage::Serving;
-        self.heard_ms = now.steady_ms;
+        self.heard_at = now.instant;
     }
 
     /// The last txn that it needs no ACK for.
@@ -159,18 +160,18 @@ impl LearnerHandler {
     }
 
     /// Why it has to be disconnected, if it has to (zab.md 2): it is silent, or does not acknowledge.
-    pub(super) fn late(&self, core: &Core, now_ms: u64) -> Option<&'static str> {
-        let timeout_ms = core.sync_limit_ms();
-        let silence_max_ms = match self.stage {
-            LearnerStage::Serving => timeout_ms,
+    pub(super) fn late(&self, core: &Core, now: Instant) -> Option<&'static str> {
+        let timeout = core.sync_limit();
+        let silence_max = match self.stage {
+            LearnerStage::Serving => Some(timeout),
             // It has nothing to say until the epoch begins.
-            LearnerStage::Synced => u64::MAX,
-            _ => core.init_limit_ms(),
+            LearnerStage::Synced => None,
+            _ => Some(core.init_limit()),
         };
-        if now_ms.saturating_sub(self.heard_ms) > silence_max_ms {
+        if silence_max.is_some_and(|max| now.since(self.heard_at) > max) {
             return Some("it has sent nothing for too long");
         }
-        let is_overdue = self.owed_ack().is_some_and(|missing| now_ms > missing.blamed_ms + timeout_ms);
+        let is_overdue = self.owed_ack().is_some_and(|missing| now > missing.blamed_at + timeout);
         is_overdue.then_some("it does not acknowledge proposals")
     }
 
@@ -179,25 +180,30 @@ impl LearnerHandler {
     }
 
     /// Restarts the time for its ACK if no quorum has that txn either.
-    pub(super) fn excuse_uncommitted(&mut self, now_ms: u64, committed: Zxid) {
+    pub(super) fn excuse_uncommitted(&mut self, now: Instant, committed: Zxid) {
         if let Some(missing) = self.missing_ack.as_mut().filter(|missing| missing.zxid > committed) {
-            missing.blamed_ms = now_ms;
+            missing.blamed_at = now;
         }
     }
 
-    /// For how long it has owed an ACK, ms.
-    pub(super) fn lag_ms(&self, now_ms: u64) -> u64 {
-        self.owed_ack().map_or(0, |missing| now_ms.saturating_sub(missing.since_ms))
+    /// Whether its silence is still no sign of failure.
+    pub(super) fn is_excused(&self, now: Instant) -> bool {
+        self.excused_until.is_some_and(|until| now <= until)
+    }
+
+    /// For how long it has owed an ACK.
+    pub(super) fn lag(&self, now: Instant) -> Millis {
+        self.owed_ack().map_or(Millis::ZERO, |missing| now.since(missing.since))
     }
 
     /// Notes that the ACK of `last`, the last proposal of this epoch, is missing, unless an older one still is.
-    pub(super) fn note_missing_ack(&mut self, now_ms: u64, last: Option<Zxid>) {
+    pub(super) fn note_missing_ack(&mut self, now: Instant, last: Option<Zxid>) {
         if self.owed_ack().is_some() {
             return;
         }
         let acknowledges = self.stage >= LearnerStage::Synced && !self.is_observer();
         let missing = last.filter(|last| acknowledges && *last > self.settled_upto());
-        self.missing_ack = missing.map(|zxid| MissingAck { zxid, since_ms: now_ms, blamed_ms: now_ms });
+        self.missing_ack = missing.map(|zxid| MissingAck { zxid, since: now, blamed_at: now });
     }
 }
 

@@ -1,5 +1,6 @@
 //! Why a server steps down or leaves its leader, and what it does next.
 
+use crate::time::Millis;
 use crate::wire::ids::Sid;
 
 /// The end of a role.
@@ -17,10 +18,10 @@ pub(super) enum AfterRole {
     Election,
     /// An election that does not wait for this server, unless it speaks up.
     Without(Sid),
-    /// An election after this time, ms.
-    Pause(u64),
-    /// An election in which this leader is passed over for this time, ms.
-    Avoid(Sid, u64),
+    /// An election after this time.
+    Pause(Millis),
+    /// An election in which this leader is passed over for this time.
+    Avoid(Sid, Millis),
     /// The next role without an election.
     HandOver(HandOver),
 }
@@ -49,13 +50,13 @@ impl Leave {
     }
 
     /// Leaves, and stays out of elections for a while.
-    pub(super) fn for_a_while(reason: &str, pause_ms: u64) -> Self {
-        Self { reason: reason.to_owned(), next: AfterRole::Pause(pause_ms) }
+    pub(super) fn for_a_while(reason: &str, pause: Millis) -> Self {
+        Self { reason: reason.to_owned(), next: AfterRole::Pause(pause) }
     }
 
     /// Leaves a leader that this server cannot join. The next election would have the same result, so it passes that one over.
-    pub(super) fn avoiding(leader: Sid, avoid_ms: u64, reason: &str) -> Self {
-        Self { reason: reason.to_owned(), next: AfterRole::Avoid(leader, avoid_ms) }
+    pub(super) fn avoiding(leader: Sid, avoid_for: Millis, reason: &str) -> Self {
+        Self { reason: reason.to_owned(), next: AfterRole::Avoid(leader, avoid_for) }
     }
 }
 

@@ -7,7 +7,8 @@ use super::core::Core;
 use crate::database::pipeline::{ClientConnection, SessionRequest};
 use crate::database::session::{Session, SessionOwner, Sessions};
 use crate::events::Event;
-use crate::wire::ids::{ConnectionId, Now, SessionId};
+use crate::time::{Instant, Now};
+use crate::wire::ids::{ConnectionId, SessionId};
 
 /// The local sessions of a server.
 #[derive(Debug)]
@@ -19,7 +20,7 @@ pub(super) struct LocalSessions {
 impl LocalSessions {
     /// No sessions yet. `read_only` is what clients are told of the server's mode.
     pub(super) fn new(core: &Core, read_only: bool) -> Self {
-        Self { sessions: Sessions::new(core.config.settings.tick_ms), read_only }
+        Self { sessions: Sessions::new(core.config.settings.tick()), read_only }
     }
 
     /// All local sessions.
@@ -82,11 +83,11 @@ impl LocalSessions {
         session: SessionId,
         request: &SessionRequest,
     ) {
-        let timeout_ms = core.config.session_timeouts().negotiate(request.timeout_ms);
-        let tracked = self.sessions.track(now, session, timeout_ms);
+        let timeout = core.config.session_timeouts().negotiate(request.timeout_ms);
+        let tracked = self.sessions.track(now, session, timeout);
         tracked.owner = Some(SessionOwner::Connection(connection.id));
         let read_only = request.read_only.map(|_| self.read_only);
-        core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only);
+        core.open_connection(connection, (session, timeout), Arc::clone(&tracked.heartbeat), read_only);
         core.clients.connections.insert(Arc::clone(connection));
     }
 
@@ -109,7 +110,7 @@ impl LocalSessions {
 
     /// Ends the sessions that have expired.
     pub(super) fn expire(&mut self, core: &mut Core, now: Now) {
-        if now.steady_ms < core.pauses.expires_from_ms() {
+        if now.instant < core.pauses.expires_from() {
             return;
         }
         for session in self.sessions.expire(now) {
@@ -128,7 +129,7 @@ impl LocalSessions {
     }
 
     /// When [`LocalSessions::expire`] is due.
-    pub(super) fn next_deadline(&self, core: &Core) -> Option<u64> {
-        self.sessions.next_deadline().map(|at_ms| at_ms.max(core.pauses.expires_from_ms()))
+    pub(super) fn next_deadline(&self, core: &Core) -> Option<Instant> {
+        self.sessions.next_deadline().map(|at| at.max(core.pauses.expires_from()))
     }
 }

@@ -45,7 +45,8 @@ use crate::database::storage::epochs::{EpochFile, Epochs};
 use crate::database::storage::repair::RepairStep;
 use crate::database::storage::snapshot::SnapshotDigest;
 use crate::replication::zab::{EnsembleRecord, LeaderMessage, LoggedTxn, Membership, Notification, Packet};
-use crate::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::{ConnectionId, Epoch, LinkId, SessionId, Sid, Zxid};
 
 pub use self::core::{OracleAnswer, RepairState, VoterTooSmall};
 pub use crate::replication::zab::MemberCard;
@@ -188,8 +189,8 @@ pub enum Output {
         waits: LinkId,
     },
     /// Connect to this port of a server, to learn from it. An earlier connection is closed. Completion is reported with
-    /// [`Input::LeaderConnected`], or with [`Input::LeaderGone`] if TCP has not connected within this time, ms.
-    Dial(LinkId, Sid, LearnerPort, u64),
+    /// [`Input::LeaderConnected`], or with [`Input::LeaderGone`] if TCP has not connected within this time.
+    Dial(LinkId, Sid, LearnerPort, Millis),
     /// Send these bytes to the leader.
     ToLeader(LinkId, Vec<u8>),
     /// Like [`Output::SignOfLifeForLearner`], for the leader.
@@ -315,7 +316,7 @@ pub trait StateMachine {
     /// Wakes the tasks of the client connections that have something to send.
     fn wake_clients(&mut self);
     /// When [`Input::Tick`] is due, on the steady clock.
-    fn next_deadline(&self) -> Option<u64>;
+    fn next_deadline(&self) -> Option<Instant>;
 }
 
 /// The log record of a txn.

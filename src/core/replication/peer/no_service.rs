@@ -8,22 +8,23 @@ use super::server::{QuorumPeer, Role};
 use crate::config::{ServerAddress, ServerSpec};
 use crate::events::Event;
 use crate::replication::zab::{Election, EnsembleRecord, HistoryState, Oracle};
-use crate::wire::ids::{Now, Sid, Zxid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::{Sid, Zxid};
 
-/// How often the reason in the [`RoleStatus`] is brought up to date, ms.
-const REPORT_EVERY_MS: u64 = 1000;
-/// How often the reason is logged, ms.
-const TELL_EVERY_MS: u64 = 10_000;
-/// How long other servers have to respond before they are reported as unreachable, ms.
-const ANSWER_MS: u64 = 2000;
+/// How often the reason in the [`RoleStatus`] is brought up to date.
+const REPORT_EVERY: Millis = Millis(1000);
+/// How often the reason is logged.
+const TELL_EVERY: Millis = Millis(10_000);
+/// How long other servers have to respond before they are reported as unreachable.
+const ANSWER_TIMEOUT: Millis = Millis(2000);
 
 /// What is known about the time without service.
 #[derive(Debug, Default)]
 pub(super) struct NoService {
     /// When the reason is reported next, and when it is logged next; `None` while this server serves.
-    due_ms: Option<(u64, u64)>,
+    due: Option<(Instant, Instant)>,
     /// Why the last role ended, and when.
-    ended: Option<(String, u64)>,
+    ended: Option<(String, Instant)>,
     /// Why this server could not join its last leader. Unlike other ends of a role, this is likely to happen again.
     refusal: Option<String>,
 }
@@ -32,15 +33,15 @@ impl NoService {
     /// Notes whether this server serves.
     pub(super) fn note(&mut self, now: Now, serves: bool) {
         if serves {
-            (self.due_ms, self.refusal) = (None, None);
+            (self.due, self.refusal) = (None, None);
         } else {
-            self.due_ms.get_or_insert((now.steady_ms + REPORT_EVERY_MS, now.steady_ms + TELL_EVERY_MS));
+            self.due.get_or_insert((now.instant + REPORT_EVERY, now.instant + TELL_EVERY));
         }
     }
 
     /// A role has ended.
     pub(super) fn role_ended(&mut self, now: Now, reason: &str, next: AfterRole) {
-        self.ended = Some((reason.to_owned(), now.steady_ms));
+        self.ended = Some((reason.to_owned(), now.instant));
         self.refusal = match next {
             AfterRole::Avoid(leader, _) => Some(format!("it does not follow server {}: {reason}", leader.0)),
             AfterRole::Pause(_) => Some(reason.to_owned()),
@@ -55,12 +56,12 @@ impl NoService {
 
     /// Why the last role ended, if it ended recently.
     fn just_ended(&self, now: Now) -> Option<&str> {
-        let (reason, ended_ms) = self.ended.as_ref()?;
-        (now.steady_ms < ended_ms + ANSWER_MS).then_some(reason)
+        let (reason, ended_at) = self.ended.as_ref()?;
+        (now.instant < *ended_at + ANSWER_TIMEOUT).then_some(reason)
     }
 
-    pub(super) fn next_deadline(&self) -> Option<u64> {
-        self.due_ms.map(|(report_ms, tell_ms)| report_ms.min(tell_ms))
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.due.map(|(report_at, tell_at)| report_at.min(tell_at))
     }
 }
 
@@ -73,16 +74,16 @@ impl QuorumPeer {
 
     /// Reports and logs why this server does not serve, if it is time.
     pub(super) fn explain_no_service(&mut self, now: Now) {
-        let (Some(election), Some((report_ms, mut tell_ms))) = (&self.election, self.no_service.due_ms) else { return };
-        if now.steady_ms < report_ms.min(tell_ms) {
+        let (Some(election), Some((report_at, mut tell_at))) = (&self.election, self.no_service.due) else { return };
+        if now.instant < report_at.min(tell_at) {
             return;
         }
         let reason = self.why_no_service(now, election);
-        if now.steady_ms >= tell_ms {
-            tell_ms = now.steady_ms + TELL_EVERY_MS;
+        if now.instant >= tell_at {
+            tell_at = now.instant + TELL_EVERY;
             Event::NotServing { reason: &reason }.report();
         }
-        self.no_service.due_ms = Some((now.steady_ms + REPORT_EVERY_MS, tell_ms));
+        self.no_service.due = Some((now.instant + REPORT_EVERY, tell_at));
         if self.core.role_status.no_service.as_ref() != Some(&reason) {
             self.core.report_status(RoleStatus { no_service: Some(reason), ..self.core.role_status.clone() });
         }

@@ -7,7 +7,8 @@ use super::core::{Core, VoterTooSmall};
 use super::leave::Outcome;
 use super::server::{QuorumPeer, Role};
 use crate::replication::zab::{Ensemble, MemberCard, MoveMessage, MoveRequest, Packet};
-use crate::wire::ids::{Now, SessionId, Sid};
+use crate::time::Now;
+use crate::wire::ids::{SessionId, Sid};
 
 impl QuorumPeer {
     /// Sets this server's card, and passes it on.

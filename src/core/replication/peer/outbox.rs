@@ -22,6 +22,7 @@ use super::{LearnerPort, Output, SnapshotStart};
 use crate::database::pipeline::{ClientConnection, WriteRequest};
 use crate::database::storage::Durable;
 use crate::replication::zab::{LoggedTxn, Packet};
+use crate::time::{Millis, SessionTimeout};
 use crate::wire::ids::{LinkId, SessionId, Sid, Zxid};
 
 /// Type, zxid, length of the data, and number of identities (zab.md 1).
@@ -169,10 +170,10 @@ impl Outbox {
     }
 
     /// Connects to the server to learn from. What was to be sent on an earlier connection is dropped.
-    pub(super) fn dial_leader(&mut self, link: LinkId, sid: Sid, port: LearnerPort, timeout_ms: u64) {
+    pub(super) fn dial_leader(&mut self, link: LinkId, sid: Sid, port: LearnerPort, timeout: Millis) {
         self.send_to_leader.clear();
         self.leader = Some(link);
-        self.push(Output::Dial(link, sid, port, timeout_ms));
+        self.push(Output::Dial(link, sid, port, timeout));
     }
 
     /// Closes the connection to the leader.
@@ -189,7 +190,7 @@ impl Outbox {
     }
 
     /// Tells the leader that these sessions are active. `zxid` is that of the PING which this answers, if there is one.
-    pub(super) fn report_sessions(&mut self, zxid: Zxid, mut sessions: Vec<(SessionId, i32)>) {
+    pub(super) fn report_sessions(&mut self, zxid: Zxid, mut sessions: Vec<(SessionId, SessionTimeout)>) {
         while sessions.len() > PONG_SESSIONS_MAX {
             let some = sessions.split_off(sessions.len() - PONG_SESSIONS_MAX);
             self.send_to_leader(&Packet::Pong { zxid, sessions: some });

@@ -7,7 +7,8 @@ use super::local_sessions::LocalSessions;
 use super::role_status::{Mode, RoleStatus};
 use crate::database::pipeline::{ClientConnection, Origin, SessionRequest, WriteRequest};
 use crate::events::Event;
-use crate::wire::ids::{Now, SessionId};
+use crate::time::Now;
+use crate::wire::ids::SessionId;
 use crate::wire::proto::{ErrorCode, OpCode};
 
 /// The read-only service of a server that looks for a leader and finds none.
@@ -25,9 +26,16 @@ impl ReadOnlyService {
         // Clients may have seen any txn in the log at other servers.
         core.apply_log(now);
         let since = core.database.read().last_zxid();
-        let since_ms = now.steady_ms;
+        let serving_since = now.instant;
         let (mode, no_service) = (Mode::ReadOnly, core.role_status.no_service.clone());
-        core.report_status(RoleStatus { mode, serves: true, since, since_ms, no_service, ..RoleStatus::default() });
+        core.report_status(RoleStatus {
+            mode,
+            serves: true,
+            since,
+            serving_since,
+            no_service,
+            ..RoleStatus::default()
+        });
         Self { local: LocalSessions::new(core, true) }
     }
 

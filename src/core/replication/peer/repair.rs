@@ -4,7 +4,8 @@ use super::core::RepairState;
 use super::server::QuorumPeer;
 use crate::database::storage::epochs::Epochs;
 use crate::replication::zab::{Ensemble, EnsembleRecord};
-use crate::wire::ids::{Now, Sid, Zxid};
+use crate::time::{Instant, Now};
+use crate::wire::ids::{Sid, Zxid};
 
 /// R2: whether the other members can have a leader without `me`, so that `me` need not have the only copy of a txn.
 #[must_use]
@@ -15,8 +16,8 @@ pub fn can_be_repaired(me: Sid, members: &Ensemble, has_oracle: bool) -> bool {
 /// What the files of a server have to contain.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExpectedFiles {
-    /// When the server's role began, ms. Files are truncated or replaced only between two roles.
-    pub role_since_ms: u64,
+    /// When the server's role began. Files are truncated or replaced only between two roles.
+    pub role_since: Instant,
     /// The newest snapshot and the log lead at least to this txn.
     pub durable: Zxid,
     /// The epoch files and `ensembleRecord`; `None` on a standalone server.
@@ -38,7 +39,7 @@ impl QuorumPeer {
         let is_member = self.election.is_some();
         let serves = self.writes_snapshots() && core.is_free() && (!is_member || core.role_status.epoch > 0);
         serves.then(|| ExpectedFiles {
-            role_since_ms: core.role_status.since_ms,
+            role_since: core.role_status.serving_since,
             durable: core.log.durable.zxid(),
             member: is_member.then(|| (core.epochs, core.provenance.record.clone())),
         })

@@ -8,13 +8,14 @@ use super::leave::{AfterRole, HandOver, Leave, Outcome};
 use super::server::{QuorumPeer, Role};
 use crate::events::Event;
 use crate::replication::zab::{HistoryState, Notification};
-use crate::wire::ids::{Now, Sid};
+use crate::time::{Millis, Now};
+use crate::wire::ids::Sid;
 
 /// How long a successor waits at least for the servers that were told to follow it, ticks.
 const SUCCESSOR_TIMEOUT_TICKS: u32 = 1;
-/// How long a server looks for a leader before it serves read-only clients, ms. If a tick is longer, the tick applies instead
+/// How long a server looks for a leader before it serves read-only clients. If a tick is longer, the tick applies instead
 /// (EN-35).
-const READ_ONLY_AFTER_MS: u64 = 2000;
+const READ_ONLY_AFTER: Millis = Millis(2000);
 
 impl QuorumPeer {
     /// Ends the role.
@@ -25,14 +26,14 @@ impl QuorumPeer {
             (Some(_), _) => Event::StoppedFollowing { reason: &reason }.report(),
             (None, _) => Event::StoppedServing { reason: &reason }.report(),
         }
-        let (mut not_before_ms, mut hand_over) = (now.steady_ms, None);
+        let (mut not_before, mut hand_over) = (now.instant, None);
         if let Some(election) = &mut self.election {
             election.pause();
             match next {
                 AfterRole::Election => {}
                 AfterRole::Without(leader) => election.reachable(leader, false),
-                AfterRole::Pause(pause_ms) => not_before_ms += pause_ms,
-                AfterRole::Avoid(leader, avoid_ms) => election.avoid(leader, now.steady_ms + avoid_ms),
+                AfterRole::Pause(pause) => not_before += pause,
+                AfterRole::Avoid(leader, avoid_for) => election.avoid(leader, now.instant + avoid_for),
                 AfterRole::HandOver(named) => hand_over = Some(named),
             }
         }
@@ -48,8 +49,8 @@ impl QuorumPeer {
                     (upstream, local) = (clients.upstream, clients.local.take());
                 }
                 if self.core.observes() && hand_over.is_none() {
-                    let chance_ms = self.core.random.u64(0..self.core.quorum().observer_election_ms.max(1));
-                    not_before_ms += self.core.quorum().observer_reconnect_ms + chance_ms;
+                    let jitter = Millis(self.core.random.u64(0..self.core.quorum().observer_election_ms.max(1)));
+                    not_before += Millis(self.core.quorum().observer_reconnect_ms) + jitter;
                 }
             }
             Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
@@ -57,7 +58,7 @@ impl QuorumPeer {
         self.core.outbox.discard_packets();
         self.no_service.role_ended(now, &reason, next);
         self.core.ended_roles += 1;
-        self.role = Role::WindingUp { not_before_ms, hand_over };
+        self.role = Role::WindingUp { not_before, hand_over };
         self.core.log.history.release_all();
         self.core.hold_clients(now, local, upstream);
         self.report_looking();
@@ -66,10 +67,10 @@ impl QuorumPeer {
     /// Looks for a leader once the whole log is synced: a vote covers everything in it (election.md 4). Txns that are not
     /// known to be committed stay unapplied, because the next leader may not have them.
     pub(super) fn try_look(&mut self, now: Now) {
-        let Role::WindingUp { not_before_ms, hand_over } = self.role else { return };
+        let Role::WindingUp { not_before, hand_over } = self.role else { return };
         self.core.reload_if_unloaded();
         self.core.write_unlogged(now);
-        if !self.core.is_settled() || now.steady_ms < not_before_ms {
+        if !self.core.is_settled() || now.instant < not_before {
             return;
         }
         match hand_over {
@@ -82,14 +83,14 @@ impl QuorumPeer {
     pub(super) fn look(&mut self, now: Now) {
         let Some(election) = &mut self.election else { return };
         assert!(self.core.is_settled(), "a server votes before its history is on disk");
-        let timeout_ms = self.core.config.settings.tick_ms.max(READ_ONLY_AFTER_MS);
+        let timeout = self.core.config.settings.tick().max(READ_ONLY_AFTER);
         // Without its data it would tell clients that their znodes do not exist.
         let reads = self.core.quorum().read_only_mode && self.core.provenance.state == HistoryState::Known;
-        let read_only_at_ms = reads.then_some(now.steady_ms + timeout_ms);
-        self.role = Role::Looking { read_only_at_ms, read_only: None };
+        let read_only_at = reads.then_some(now.instant + timeout);
+        self.role = Role::Looking { read_only_at, read_only: None };
         self.core.outbox.after_log(Output::ElectionStarted);
         self.core.detector.search_began(now);
-        election.set_round_trip(self.core.detector.round_trip_ms().min(self.core.silence_max_ms() / 2));
+        election.set_round_trip(self.core.detector.round_trip().min(self.core.silence_max() / 2));
         election.look(now, self.core.own_history());
     }
 
@@ -124,8 +125,8 @@ impl QuorumPeer {
             debug!(leader = leader.0, round = election.round(), "the election is decided");
             self.core.outbox.after_log(Output::ElectionEnded);
             self.core.detector.search_ended(now);
-            let timeout_ms = self.core.init_limit_ms();
-            self.take_role(now, leader, timeout_ms);
+            let timeout = self.core.init_limit();
+            self.take_role(now, leader, timeout);
         }
     }
 
@@ -136,22 +137,21 @@ impl QuorumPeer {
         expected.retain(|sid| Some(*sid) != stopping);
         election.hand_over(successor, self.core.own_history(), expected, self.core.membership());
         // The servers that were told to follow connect at once.
-        let timeout_ms =
-            self.core.join_timeout_ms(self.core.ticks_ms(SUCCESSOR_TIMEOUT_TICKS).max(self.core.silence_max_ms()));
-        self.take_role(now, successor, timeout_ms);
+        let timeout = self.core.join_timeout(self.core.ticks(SUCCESSOR_TIMEOUT_TICKS).max(self.core.silence_max()));
+        self.take_role(now, successor, timeout);
         if let Role::Following(learner) = &mut self.role {
             learner.is_successor = true;
         }
     }
 
-    /// Leads or follows. A leader's quorum has to connect within `timeout_ms`.
-    fn take_role(&mut self, now: Now, leader: Sid, timeout_ms: u64) {
+    /// Leads or follows. A leader's quorum has to connect within `timeout`.
+    fn take_role(&mut self, now: Now, leader: Sid, timeout: Millis) {
         if let Role::Looking { read_only: Some(_), .. } = self.role {
             self.core.cut_unheld();
             self.report_looking();
         }
         self.role = if leader == self.core.me() {
-            Role::Leading(Box::new(Leader::begin(&mut self.core, now, timeout_ms)))
+            Role::Leading(Box::new(Leader::begin(&mut self.core, now, timeout)))
         } else {
             let features = self.election.as_ref().map(|election| election.features_of(leader)).unwrap_or_default();
             Role::Following(Box::new(Learner::begin(&mut self.core, now, leader, features)))

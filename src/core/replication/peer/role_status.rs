@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::replication::zab::{EnsembleId, MemberCard, Membership, MoveRequest};
+use crate::time::Instant;
 use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
 
 /// A server's mode, as `stat` and `mntr` show it.
@@ -64,8 +65,8 @@ pub struct RoleStatus {
     pub learners: Vec<LearnerStatus>,
     /// The last txn when it began to serve.
     pub since: Zxid,
-    /// When it began to serve, on the steady clock, ms.
-    pub since_ms: u64,
+    /// When it began to serve.
+    pub serving_since: Instant,
     /// The members of the ensemble; `None` on a standalone server.
     pub membership: Option<Membership>,
     /// The ensemble that its data belongs to; `None` until a zkd server has led it.
@@ -104,9 +105,9 @@ pub struct MoveVerdict {
 #[derive(Clone, Debug, Default)]
 pub struct ExpirySets {
     /// The global sessions by expiry time, on the server that tracks them: the leader or a standalone server.
-    pub tracked: Option<BTreeMap<u64, Vec<SessionId>>>,
+    pub tracked: Option<BTreeMap<Instant, Vec<SessionId>>>,
     /// The local sessions by expiry time, if there can be any.
-    pub local: Option<BTreeMap<u64, Vec<SessionId>>>,
+    pub local: Option<BTreeMap<Instant, Vec<SessionId>>>,
 }
 
 /// Figures that reports request in addition to the [`RoleStatus`]. Their size does not depend on the number of sessions.

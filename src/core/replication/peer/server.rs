@@ -17,7 +17,8 @@ use super::{Input, OracleAnswer, Output, RecoveredState, StateMachine};
 use crate::database::pipeline::{ClientConnection, DatabaseBuilder, SessionRequest, WriteRequest};
 use crate::database::session::Sessions;
 use crate::replication::zab::{Election, ElectionConfig};
-use crate::wire::ids::{Now, SessionId, Zxid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::{SessionId, Zxid};
 
 /// One server: standalone, or a member of an ensemble.
 #[derive(Debug)]
@@ -26,7 +27,7 @@ pub struct QuorumPeer {
     /// `None` on a standalone server.
     pub(super) election: Option<Election>,
     pub(super) role: Role,
-    stop_by_ms: Option<u64>,
+    stop_by: Option<Instant>,
     pub(super) no_service: NoService,
     /// A snapshot that an operator restores. It replaces the database once nothing is in flight.
     pub(super) to_restore: Option<Box<DatabaseBuilder>>,
@@ -39,9 +40,9 @@ pub struct QuorumPeer {
 pub(super) enum Role {
     /// The last role has ended. Everything that it has logged has to be synced before the next role begins (ZOOKEEPER-4712).
     /// That is not before the given time. After a handover the successor leads then without an election.
-    WindingUp { not_before_ms: u64, hand_over: Option<HandOver> },
+    WindingUp { not_before: Instant, hand_over: Option<HandOver> },
     /// It looks for a leader. If that takes long, it may serve read-only clients.
-    Looking { read_only_at_ms: Option<u64>, read_only: Option<Box<ReadOnlyService>> },
+    Looking { read_only_at: Option<Instant>, read_only: Option<Box<ReadOnlyService>> },
     /// It has no ensemble.
     Standalone(Box<Standalone>),
     /// It leads an ensemble.
@@ -78,8 +79,8 @@ impl Role {
     }
 }
 
-/// How long a server that has to stop waits for requests in flight, ms.
-const FAREWELL_MS: u64 = 2000;
+/// How long a server that has to stop waits for requests in flight.
+const FAREWELL_TIMEOUT: Millis = Millis(2000);
 const NOT_SENT: &str = "the snapshot could not be sent";
 
 impl QuorumPeer {
@@ -87,15 +88,15 @@ impl QuorumPeer {
     #[must_use]
     pub fn new(config: PeerConfig, recovered_state: RecoveredState, now: Now) -> Self {
         let core = Core::new(config, recovered_state, now);
-        let (observer_writes, sync_limit_ms) = (core.quorum().observer_writes, core.sync_limit_ms());
+        let (observer_writes, sync_limit) = (core.quorum().observer_writes, core.sync_limit());
         let election = core.config.ensemble.as_ref().map(|ensemble| {
-            Election::new(core.me(), ElectionConfig { observer_writes, sync_limit_ms, ..ensemble.election })
+            Election::new(core.me(), ElectionConfig { observer_writes, sync_limit, ..ensemble.election })
         });
         let mut peer = Self {
             core,
             election,
-            role: Role::WindingUp { not_before_ms: now.steady_ms, hand_over: None },
-            stop_by_ms: None,
+            role: Role::WindingUp { not_before: now.instant, hand_over: None },
+            stop_by: None,
             no_service: NoService::default(),
             to_restore: None,
             restored: 0,
@@ -206,7 +207,7 @@ impl QuorumPeer {
             Role::Leading(leader) => leader.can_stop(&self.core),
             Role::Following(_) | Role::WindingUp { .. } | Role::Looking { .. } => true,
         };
-        is_done || self.core.disk_full || self.stop_by_ms.is_some_and(|at| now.steady_ms >= at)
+        is_done || self.core.disk_full || self.stop_by.is_some_and(|at| now.instant >= at)
     }
 
     fn dispatch(&mut self, now: Now, input: Input) -> Outcome {
@@ -321,7 +322,7 @@ impl QuorumPeer {
             }
             Input::PeerInputPaused => {
                 self.core.pauses.note_pause(now);
-                self.core.detector.backlogged_ms = Some(now.steady_ms);
+                self.core.detector.backlogged_at = Some(now.instant);
             }
             Input::Restore(load) => self.restore(load)?,
             Input::Oracle(answer) => self.oracle_answered(now, answer)?,
@@ -333,7 +334,7 @@ impl QuorumPeer {
             Input::Tick => self.tick(now)?,
             Input::Stop => {
                 self.core.stopping = true;
-                self.stop_by_ms = Some(now.steady_ms + FAREWELL_MS);
+                self.stop_by = Some(now.instant + FAREWELL_TIMEOUT);
             }
         }
         Ok(())
@@ -438,10 +439,10 @@ impl QuorumPeer {
             Role::Standalone(standalone) => standalone.coordinator.tick(&mut self.core, now, |_| true),
             Role::Leading(leader) => leader.tick(&mut self.core, now),
             Role::Following(learner) => learner.tick(&mut self.core, now),
-            Role::Looking { read_only_at_ms, read_only } => {
+            Role::Looking { read_only_at, read_only } => {
                 if let Some(read_only) = read_only {
                     read_only.local.expire(&mut self.core, now);
-                } else if read_only_at_ms.is_some_and(|at| at <= now.steady_ms) {
+                } else if read_only_at.is_some_and(|at| at <= now.instant) {
                     *read_only = Some(Box::new(ReadOnlyService::begin(&mut self.core, now)));
                 }
                 Ok(())
@@ -487,8 +488,8 @@ impl QuorumPeer {
 
 impl StateMachine for QuorumPeer {
     fn handle(&mut self, now: Now, input: Input) {
-        let gap_max_ms = self.watches_time().then(|| self.core.input_gap_max_ms());
-        if self.core.pauses.note_input(now, gap_max_ms) {
+        let gap_max = self.watches_time().then(|| self.core.input_gap_max());
+        if self.core.pauses.note_input(now, gap_max) {
             self.core.restart_timeline(self.core.role_status.is_writable());
         }
         if self.core.members.oracle_answer.is_some_and(|answer| answer.has_expired(now))
@@ -516,22 +517,22 @@ impl StateMachine for QuorumPeer {
         self.core.outbox.poll()
     }
 
-    fn next_deadline(&self) -> Option<u64> {
+    fn next_deadline(&self) -> Option<Instant> {
         let election = self.election.as_ref().and_then(Election::next_deadline);
         let role = match &self.role {
             Role::Standalone(standalone) => standalone.coordinator.next_deadline(&self.core),
             Role::Leading(leader) => Some(leader.next_deadline(&self.core)),
-            Role::Following(learner) => Some(learner.next_deadline(&self.core)),
-            Role::WindingUp { not_before_ms, .. } => {
-                Some(*not_before_ms).filter(|_| self.election.is_some() && self.core.is_settled())
+            Role::Following(learner) => learner.next_deadline(&self.core),
+            Role::WindingUp { not_before, .. } => {
+                Some(*not_before).filter(|_| self.election.is_some() && self.core.is_settled())
             }
-            Role::Looking { read_only_at_ms, read_only: None } => *read_only_at_ms,
+            Role::Looking { read_only_at, read_only: None } => *read_only_at,
             Role::Looking { read_only: Some(read_only), .. } => read_only.local.next_deadline(&self.core),
         };
-        let pulse = self.watches_time().then(|| self.core.pauses.last_input_ms() + self.core.input_gap_max_ms() / 2);
+        let pulse = self.watches_time().then(|| self.core.pauses.last_input_at() + self.core.input_gap_max() / 2);
         let held = self.core.clients.held.next_deadline();
         let snapshot = self.core.snapshots.next_deadline();
-        [election, role, pulse, held, snapshot, self.stop_by_ms, self.no_service.next_deadline()]
+        [election, role, pulse, held, snapshot, self.stop_by, self.no_service.next_deadline()]
             .into_iter()
             .flatten()
             .min()

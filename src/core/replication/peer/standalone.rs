@@ -8,7 +8,7 @@ use super::role_status::{Mode, RoleStatus};
 use super::write_coordinator::WriteCoordinator;
 use crate::database::pipeline::WriteRequest;
 use crate::metrics::AdvancedSummary;
-use crate::wire::ids::Now;
+use crate::time::Now;
 
 /// The role of a server without an ensemble.
 #[derive(Debug)]

@@ -6,30 +6,31 @@ use super::core::Core;
 use super::learner_handler::{LearnerHandler, LearnerHandlers};
 use crate::backoff::Backoff;
 use crate::replication::zab::Ensemble;
-use crate::wire::ids::{Now, Sid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::Sid;
 
 /// Each attempt to hand over to a server doubles the wait before the next one, up to this factor.
 const WAIT_FACTOR_MAX: u64 = 64;
 
-/// How long a leader that does not stop pauses writes for its successor, ms. A follower that owes an ACK for longer is behind.
-pub(super) fn pause_max_ms(core: &Core) -> u64 {
-    core.peer_timeout_ms() * 2 / 3
+/// How long a leader that does not stop pauses writes for its successor. A follower that owes an ACK for longer is behind.
+pub(super) fn pause_max(core: &Core) -> Millis {
+    core.peer_timeout() * 2 / 3
 }
 
 fn is_heard(learner: &LearnerHandler, core: &Core, now: Now) -> bool {
-    now.steady_ms <= learner.heard_ms + core.peer_timeout_ms()
+    now.instant <= learner.heard_at + core.peer_timeout()
 }
 
 /// Whether a learner serves, and is neither silent nor behind.
 pub(super) fn keeps_up(learner: &LearnerHandler, core: &Core, now: Now) -> bool {
-    learner.is_serving() && is_heard(learner, core, now) && learner.lag_ms(now.steady_ms) <= pause_max_ms(core)
+    learner.is_serving() && is_heard(learner, core, now) && learner.lag(now.instant) <= pause_max(core)
 }
 
 /// How often this server has recently handed over to another by itself. An attempt that succeeded counts too: if another is needed
 /// soon, that server did not last as the leader.
 pub(super) fn recent_attempts(core: &Core, now: Now, sid: Sid) -> Backoff {
     let mut attempts = core.attempts.get(&sid).copied().unwrap_or_default();
-    attempts.forget_after(4 * WAIT_FACTOR_MAX * core.sync_limit_ms(), now.steady_ms);
+    attempts.forget_after(4 * WAIT_FACTOR_MAX * core.sync_limit(), now.instant);
     attempts
 }
 
@@ -180,13 +181,16 @@ impl<'a> Succession<'a> {
         let Self { core, now, .. } = self;
         let is_due = |sid, learner: &LearnerHandler| {
             let attempts = recent_attempts(core, now, sid);
-            let (factor, at_ms) = (attempts.grow(1, WAIT_FACTOR_MAX), attempts.last_ms());
+            let (factor, attempted_at) = (attempts.factor(WAIT_FACTOR_MAX), attempts.last_failure());
             if core.is_draining(core.me()) {
-                return attempts == Backoff::NONE || now.steady_ms >= at_ms + factor * core.config.settings.tick_ms;
+                return attempted_at.is_none_or(|at| now.instant >= at + factor * core.config.settings.tick());
             }
-            let has_waited = |since_ms: u64| now.steady_ms >= since_ms.max(at_ms) + factor * core.sync_limit_ms();
+            let has_waited = |since: Instant| {
+                let from = attempted_at.map_or(since, |at| at.max(since));
+                now.instant >= from + factor * core.sync_limit()
+            };
             // A rolling change of the static configuration must not be set back.
-            learner.steady_since_ms.is_some_and(has_waited) && !core.members.has_other_voters(sid, core.members())
+            learner.steady_since.is_some_and(has_waited) && !core.members.has_other_voters(sid, core.members())
         };
         let is_better = |sid| core.rank(sid) > core.rank(core.me());
         let best = self.best(|sid, learner| is_better(sid) && is_due(sid, learner) && self.obstacle(sid).is_none());

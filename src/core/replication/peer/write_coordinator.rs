@@ -17,7 +17,8 @@ use crate::database::tree::Tree;
 use crate::events::Event;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
 use crate::replication::zab::{LearnerRequest, next_members};
-use crate::wire::ids::{ConnectionId, Now, SessionId, Sid, Zxid};
+use crate::time::{Instant, Now, SessionTimeout, earliest};
+use crate::wire::ids::{ConnectionId, SessionId, Sid, Zxid};
 use crate::wire::jute::int;
 use crate::wire::proto::{ErrorCode, OpCode, OpKind, Request};
 
@@ -44,11 +45,11 @@ impl WriteCoordinator {
     pub(super) fn begin(core: &mut Core, now: Now, last: Zxid) -> Self {
         core.database.write().follow(true);
         core.fit_data_limit_to_tree();
-        let mut sessions = Sessions::new(core.config.settings.tick_ms);
+        let mut sessions = Sessions::new(core.config.settings.tick());
         let prepare = {
             let database = core.database.read();
-            for (&id, &timeout_ms) in database.sessions() {
-                sessions.track(now, id, timeout_ms).is_inherited = true;
+            for (&id, &timeout) in database.sessions() {
+                sessions.track(now, id, timeout).is_inherited = true;
             }
             let mut prepare = TxnPreparer::new(core.config.prepare(), database.tree(), last);
             apply_limits(core, &mut prepare, database.tree());
@@ -83,7 +84,7 @@ impl WriteCoordinator {
             core.close_connection(connection);
             if self.local.is_some() {
                 // A learner that is further behind than this has been disconnected.
-                self.ended.insert(now, session, core.init_limit_ms() + 2 * core.sync_limit_ms());
+                self.ended.insert(now, session, core.init_limit() + 2 * core.sync_limit());
             }
         }
     }
@@ -115,14 +116,14 @@ impl WriteCoordinator {
             core.outbox.wake.extend(connection.lock().cut());
             return Ok(());
         }
-        let timeout_ms = core.config.session_timeouts().negotiate(request.timeout_ms);
+        let timeout = core.config.session_timeouts().negotiate(request.timeout_ms);
         let read_only = request.read_only.map(|_| false);
         if request.session == SessionId::NONE {
             if let Some(local) = &mut self.local {
                 local.create(core, now, connection, request);
                 return Ok(());
             }
-            return self.create_session(core, now, connection, timeout_ms, read_only);
+            return self.create_session(core, now, connection, timeout, read_only);
         }
         if self.local.as_mut().is_some_and(|local| local.reattach(core, now, connection, request)) {
             return Ok(());
@@ -138,18 +139,18 @@ impl WriteCoordinator {
             return Ok(());
         }
         let tracked = match core.config.ensemble {
-            Some(_) => self.sessions.extend(now, session, timeout_ms),
-            None => self.sessions.track(now, session, timeout_ms),
+            Some(_) => self.sessions.extend(now, session, timeout),
+            None => self.sessions.track(now, session, timeout),
         };
         tracked.owner = Some(SessionOwner::Connection(connection.id));
         // This server may have been deposed since its last confirmation.
-        let leased_from_ms = now.steady_ms.min(core.database.read().confirmed_ms());
-        core.grant_lease((session, timeout_ms), &tracked.heartbeat, leased_from_ms);
+        let leased_from = earliest(now.instant, core.database.read().confirmed_at());
+        core.grant_lease((session, timeout), &tracked.heartbeat, leased_from);
         let needs_claim = connection.take_claim();
         if needs_claim {
             connection.await_claim();
         }
-        core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only);
+        core.open_connection(connection, (session, timeout), Arc::clone(&tracked.heartbeat), read_only);
         core.clients.connections.insert(Arc::clone(connection));
         if needs_claim {
             self.awaited_claim(core, now, session, Origin::Claim(Arc::clone(connection)))?;
@@ -162,26 +163,26 @@ impl WriteCoordinator {
         core: &mut Core,
         now: Now,
         connection: &Arc<ClientConnection>,
-        timeout_ms: i32,
+        timeout: SessionTimeout,
         read_only: Option<bool>,
     ) -> Outcome {
         let session = core.new_session(|id| self.sessions.get(id).is_some());
-        let tracked = self.sessions.track(now, session, timeout_ms);
+        let tracked = self.sessions.track(now, session, timeout);
         tracked.owner = Some(SessionOwner::Connection(connection.id));
         let heartbeat = Arc::clone(&tracked.heartbeat);
-        heartbeat.grant_lease(now.steady_ms, timeout_ms);
+        heartbeat.grant_lease(now.instant, timeout);
         core.clients.connections.insert(Arc::clone(connection));
-        let prepared = self.prepare.create_session(now, core.database.read().tree(), session, timeout_ms);
-        let (connection, asked_ms) = (Arc::clone(connection), now.steady_ms);
-        let origin = Origin::Connect { connection, session, timeout_ms, heartbeat, read_only, asked_ms };
+        let prepared = self.prepare.create_session(now, core.database.read().tree(), session, timeout);
+        let (connection, asked_at) = (Arc::clone(connection), now.instant);
+        let origin = Origin::Connect { connection, session, timeout, heartbeat, read_only, asked_at };
         propose(core, prepared, origin)
     }
 
     /// Takes over the held connections. Like all sessions, theirs get a full timeout from the new leader.
     pub(super) fn take_held(&mut self, core: &Core, now: Now) {
-        for HeldSession { session, connection, timeout_ms, logged_timeout_ms, heartbeat } in core.held_sessions() {
-            heartbeat.touch(now.steady_ms);
-            let tracked = self.sessions.track(now, session, timeout_ms.max(logged_timeout_ms));
+        for HeldSession { session, connection, timeout, logged_timeout, heartbeat } in core.held_sessions() {
+            heartbeat.touch(now.instant);
+            let tracked = self.sessions.track(now, session, timeout.max(logged_timeout));
             (tracked.owner, tracked.heartbeat) = (Some(SessionOwner::Kept(connection)), heartbeat);
         }
     }
@@ -243,8 +244,8 @@ impl WriteCoordinator {
         let database = database.read();
         let mut requests = requests.into_iter();
         while let Some(request) = requests.next() {
-            let queued_ms = now.steady_ms.saturating_sub(request.received_ms);
-            core.config.metrics.observe(AdvancedSummary::prep_processor_queue_time_ms, queued_ms);
+            let queued = now.since(request.received_at);
+            core.config.metrics.observe(AdvancedSummary::prep_processor_queue_time_ms, queued.0);
             if core.stopping {
                 core.outbox.drop_request(&request.connection);
                 continue;
@@ -327,10 +328,10 @@ impl WriteCoordinator {
     /// Turns a local session into a global one.
     fn upgrade(&mut self, core: &mut Core, now: Now, tree: &Tree, session: SessionId) -> Outcome {
         let Some(local) = self.local.as_mut().and_then(|local| local.remove(session)) else { return Ok(()) };
-        let tracked = self.sessions.track(now, session, local.timeout_ms);
+        let tracked = self.sessions.track(now, session, local.timeout);
         (tracked.owner, tracked.heartbeat) = (local.owner, local.heartbeat);
-        tracked.heartbeat.grant_lease(now.steady_ms, local.timeout_ms);
-        let prepared = self.prepare.create_session(now, tree, session, local.timeout_ms);
+        tracked.heartbeat.grant_lease(now.instant, local.timeout);
+        let prepared = self.prepare.create_session(now, tree, session, local.timeout);
         propose(core, prepared, Origin::NoClientRecorded)
     }
 
@@ -360,9 +361,9 @@ impl WriteCoordinator {
         // With local sessions, only the server that has created a session may know it.
         let maybe_local = self.local.is_some() && !session.is_from(core.me()) && !self.ended.contains(session);
         let prepared = if op == OpCode::CREATE_SESSION {
-            let timeout_ms = int(body).map_or(0, |(_, timeout_ms)| timeout_ms);
-            self.sessions.track(now, session, timeout_ms).owner = Some(here);
-            self.prepare.create_session(now, tree, session, timeout_ms)
+            let timeout = SessionTimeout(int(body).map_or(0, |(_, timeout_ms)| timeout_ms));
+            self.sessions.track(now, session, timeout).owner = Some(here);
+            self.prepare.create_session(now, tree, session, timeout)
         } else {
             match self.sessions.get_mut(session) {
                 _ if op == OpCode::ERROR => self.prepare.refuse(now, tree, session, cxid, ErrorCode::SESSION_MOVED),
@@ -448,12 +449,12 @@ impl WriteCoordinator {
         core: &mut Core,
         now: Now,
         owner: SessionOwner,
-        (session, timeout_ms): (SessionId, i32),
+        (session, timeout): (SessionId, SessionTimeout),
     ) -> bool {
         if !self.is_alive(session) {
             return false;
         }
-        let tracked = self.sessions.extend(now, session, timeout_ms);
+        let tracked = self.sessions.extend(now, session, timeout);
         core.cut_connection(tracked.connection());
         (tracked.owner, tracked.needs_claim) = (Some(owner), true);
         true
@@ -461,11 +462,11 @@ impl WriteCoordinator {
 
     /// A learner has heard of these sessions. A client may have reconnected with a longer timeout than the log has, under an
     /// earlier leader.
-    pub(super) fn touch(&mut self, now: Now, sessions: &[(SessionId, i32)]) {
-        for &(session, timeout_ms) in sessions {
+    pub(super) fn touch(&mut self, now: Now, sessions: &[(SessionId, SessionTimeout)]) {
+        for &(session, timeout) in sessions {
             if let Some(tracked) = self.sessions.get_mut(session) {
-                tracked.timeout_ms = tracked.timeout_ms.max(timeout_ms);
-                tracked.heartbeat.touch(now.steady_ms);
+                tracked.timeout = tracked.timeout.max(timeout);
+                tracked.heartbeat.touch(now.instant);
             }
         }
     }
@@ -481,7 +482,7 @@ impl WriteCoordinator {
         }
         // The voters change, and so do their limits.
         self.update_limits(core);
-        let has_caught_up = now.steady_ms >= core.pauses.expires_from_ms();
+        let has_caught_up = now.instant >= core.pauses.expires_from();
         while has_caught_up && self.prepare.pace.has_room(now) {
             let Some(session) = self.sessions.expire_next(now, &may_expire) else { break };
             Event::SessionExpired { session }.report();
@@ -529,13 +530,14 @@ impl WriteCoordinator {
     }
 
     /// When [`WriteCoordinator::tick`] is due. Nothing expires while the expiry cannot be logged.
-    pub(super) fn next_deadline(&self, core: &Core) -> Option<u64> {
+    pub(super) fn next_deadline(&self, core: &Core) -> Option<Instant> {
         if core.disk_full || core.stopping {
             return None;
         }
         let local = self.local.as_ref().and_then(|local| local.next_deadline(core));
-        let global = self.sessions.next_deadline().map(|at_ms| at_ms.max(core.pauses.expires_from_ms()));
-        let bulk = self.prepare.pace.earliest(global.unwrap_or(u64::MAX).min(self.reaper.due_ms()));
+        let global = self.sessions.next_deadline().map(|at| at.max(core.pauses.expires_from()));
+        let bulk_due = earliest(self.reaper.due(), global);
+        let bulk = self.prepare.pace.earliest(bulk_due);
         bulk.into_iter().chain(local).min()
     }
 }

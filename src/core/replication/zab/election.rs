@@ -17,41 +17,42 @@ use self::search::{LeaderSearch, QUICK_ATTEMPTS};
 use super::notification::{NOTIFICATION_VERSION, Notification, PeerState, Vote};
 use super::{Ensemble, Membership, OwnHistory, PeerFeatures, Quorums, StateSummary};
 use crate::backoff::Backoff;
-use crate::wire::ids::{Epoch, Now, Sid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::{Epoch, Sid};
 
 /// A vote with a higher round is ignored: the next round must fit into the number as well.
 const ROUND_MAX: i64 = i64::MAX >> 1;
-/// Failed attempts raise [`Election::grace_ms`] up to this time, or [`ElectionConfig::sync_limit_ms`] if that is longer, ms.
-const GRACE_MAX_MS: u64 = 10_000;
-/// A missing voter is called this often within [`ElectionConfig::bootstrap_wait_ms`].
+/// Failed attempts raise [`Election::grace`] up to this time, or [`ElectionConfig::sync_limit`] if that is longer.
+const GRACE_MAX: Millis = Millis(10_000);
+/// A missing voter is called this often within [`ElectionConfig::bootstrap_wait`].
 const CALLS_PER_WAIT: u64 = 4;
 
 /// Election timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct ElectionConfig {
-    /// `zookeeper.fastleader.minNotificationInterval`, ms: the vote is sent again after this time, ...
-    pub resend_min_ms: u64,
-    /// ... and then after twice the time before, up to `zookeeper.fastleader.maxNotificationInterval`, ms.
-    pub resend_max_ms: u64,
-    /// Once a quorum agrees: how long the server waits for a better vote, ms.
-    pub finalize_ms: u64,
-    /// With `bootstrapOnce`: how long an empty server waits for a call from an existing ensemble (E8), ms.
-    pub bootstrap_wait_ms: Option<u64>,
+    /// `zookeeper.fastleader.minNotificationInterval`: the vote is sent again after this time, ...
+    pub resend_min: Millis,
+    /// ... and then after twice the time before, up to `zookeeper.fastleader.maxNotificationInterval`.
+    pub resend_max: Millis,
+    /// Once a quorum agrees: how long the server waits for a better vote.
+    pub finalize_wait: Millis,
+    /// With `bootstrapOnce`: how long an empty server waits for a call from an existing ensemble (E8).
+    pub bootstrap_wait: Option<Millis>,
     /// `syncEnabled`; see [`Membership::observes`].
     pub observer_writes: bool,
-    /// `syncLimit`, ms: the longest round trip with which an ensemble can work.
-    pub sync_limit_ms: u64,
+    /// `syncLimit`: the longest round trip with which an ensemble can work.
+    pub sync_limit: Millis,
 }
 
 impl Default for ElectionConfig {
     fn default() -> Self {
         Self {
-            resend_min_ms: 200,
-            resend_max_ms: 1000,
-            finalize_ms: 200,
-            bootstrap_wait_ms: None,
+            resend_min: Millis(200),
+            resend_max: Millis(1000),
+            finalize_wait: Millis(200),
+            bootstrap_wait: None,
             observer_writes: true,
-            sync_limit_ms: 0,
+            sync_limit: Millis::ZERO,
         }
     }
 }
@@ -72,18 +73,18 @@ struct Context {
     round: i64,
     /// How many elections were decided since this server served last.
     attempts: Backoff,
-    /// How long a message and its response took when this server served last, ms.
-    round_trip_ms: u64,
+    /// How long a message and its response took when this server served last.
+    round_trip: Millis,
     /// Servers whose election connection has ended or could not be made.
     unreachable: BTreeSet<Sid>,
     /// What the last notification of each server has shown.
     features: BTreeMap<Sid, PeerFeatures>,
-    /// Leaders that this server could not join, and until when it neither votes for them nor follows them, ms.
-    avoided: BTreeMap<Sid, u64>,
-    /// Until when no empty server is eligible (E8), ms.
-    bootstraps_at_ms: Option<u64>,
-    /// When the voters that cannot be reached are called next (E8), ms.
-    calls_at_ms: Option<u64>,
+    /// Leaders that this server could not join, and until when it neither votes for them nor follows them.
+    avoided: BTreeMap<Sid, Instant>,
+    /// Until when no empty server is eligible (E8).
+    bootstraps_at: Option<Instant>,
+    /// When the voters that cannot be reached are called next (E8).
+    calls_at: Option<Instant>,
     outbox: VecDeque<(Sid, Notification)>,
 }
 
@@ -118,13 +119,13 @@ impl Election {
 
     /// When [`Election::step`] or [`Election::call_missing_voters`] is due.
     #[must_use]
-    pub fn next_deadline(&self) -> Option<u64> {
-        let Context { avoided, bootstraps_at_ms, calls_at_ms, .. } = &self.context;
+    pub fn next_deadline(&self) -> Option<Instant> {
+        let Context { avoided, bootstraps_at, calls_at, .. } = &self.context;
         match &self.phase {
             Phase::Looking(search) => {
-                avoided.values().chain(bootstraps_at_ms).copied().chain([search.next_deadline()]).min()
+                avoided.values().chain(bootstraps_at).copied().chain([search.next_deadline()]).min()
             }
-            Phase::Decided(_) => *calls_at_ms,
+            Phase::Decided(_) => *calls_at,
             Phase::Paused { .. } => None,
         }
     }
@@ -135,21 +136,21 @@ impl Election {
         self.phase = Phase::Paused { has_followed };
     }
 
-    /// This server could not join `leader`. It passes that server over until `until_ms`, or until it has reconnected (E6).
-    pub fn avoid(&mut self, leader: Sid, until_ms: u64) {
-        self.context.avoided.insert(leader, until_ms);
+    /// This server could not join `leader`. It passes that server over until `until`, or until it has reconnected (E6).
+    pub fn avoid(&mut self, leader: Sid, until: Instant) {
+        self.context.avoided.insert(leader, until);
     }
 
-    /// A message and its response take this long, ms.
-    pub const fn set_round_trip(&mut self, round_trip_ms: u64) {
-        self.context.round_trip_ms = round_trip_ms;
+    /// A message and its response take this long.
+    pub const fn set_round_trip(&mut self, round_trip: Millis) {
+        self.context.round_trip = round_trip;
     }
 
-    /// For how long a server that was elected ignores that its supporters vote again (E7), ms. On a slow network they do so before
+    /// For how long a server that was elected ignores that its supporters vote again (E7). On a slow network they do so before
     /// they hear of the result, and each new attempt would end in the same way.
     #[must_use]
-    pub fn grace_ms(&self) -> u64 {
-        self.context.grace_ms()
+    pub fn grace(&self) -> Millis {
+        self.context.grace()
     }
 
     /// Starts to look for a leader.
@@ -158,7 +159,7 @@ impl Election {
     /// be elected again only after it has heard of the later one. If it can send and not receive, its votes stay too old.
     pub fn look(&mut self, now: Now, own: OwnHistory) {
         if self.context.round == 0 && own == OwnHistory::Known(StateSummary::EMPTY) {
-            self.context.bootstraps_at_ms = self.context.config.bootstrap_wait_ms.map(|ms| now.steady_ms + ms);
+            self.context.bootstraps_at = self.context.config.bootstrap_wait.map(|wait| now.instant + wait);
         }
         let rounds = if matches!(self.phase, Phase::Paused { has_followed: true }) { 2 } else { 1 };
         self.context.round = self.context.round.saturating_add(rounds);
@@ -206,15 +207,15 @@ impl Election {
     /// Draws the conclusions from everything that has happened. It has to follow every other call that changes something, and
     /// every change of `quorums`. Returns the elected server when the search ends.
     pub fn step(&mut self, now: Now, quorums: Quorums<'_>) -> Option<Sid> {
-        self.context.bootstraps_at_ms.take_if(|at_ms| *at_ms <= now.steady_ms);
+        self.context.bootstraps_at.take_if(|at| *at <= now.instant);
         let Phase::Looking(search) = &mut self.phase else { return None };
-        self.context.avoided.retain(|_, until_ms| *until_ms > now.steady_ms);
+        self.context.avoided.retain(|_, until| *until > now.instant);
         let (leader, vote) = search.step(&mut self.context, now, quorums)?;
         let membership = quorums.membership();
         let state = self.context.state_under(leader, membership);
         let (audience, supporters) = (search.audience(membership), search.supporters(vote));
         self.context.round = self.context.round.max(vote.round);
-        self.context.attempts.fail(now.steady_ms);
+        self.context.attempts.fail(now.instant);
         // Servers that have this server's earlier vote must not go on counting it (E4).
         self.context.send(audience, state, vote, membership);
         self.phase = Phase::Decided(Decision::elected(state, vote, supporters.into_iter().chain([leader])));
@@ -225,9 +226,9 @@ impl Election {
     /// old that it names no running member.
     pub fn call_missing_voters(&mut self, now: Now, membership: &Membership) {
         let context = &mut self.context;
-        let (Phase::Decided(decision), Some(wait_ms)) = (&self.phase, context.config.bootstrap_wait_ms) else { return };
-        if context.calls_at_ms.is_none_or(|at_ms| at_ms <= now.steady_ms) {
-            context.calls_at_ms = Some(now.steady_ms + wait_ms.div_ceil(CALLS_PER_WAIT));
+        let (Phase::Decided(decision), Some(wait)) = (&self.phase, context.config.bootstrap_wait) else { return };
+        if context.calls_at.is_none_or(|at| at <= now.instant) {
+            context.calls_at = Some(now.instant + wait.div_ceil(CALLS_PER_WAIT));
             let missing = &context.unreachable & &membership.addressed_voters();
             context.send(missing, decision.state, decision.vote, membership);
         }
@@ -236,7 +237,7 @@ impl Election {
     /// Whether this server is empty, and still waits for a call from an existing ensemble (E8).
     #[must_use]
     pub const fn awaits_call(&self) -> bool {
-        self.context.bootstraps_at_ms.is_some()
+        self.context.bootstraps_at.is_some()
     }
 
     /// The last leader has named its successor, so there is no search. The `expected` servers were told the same.
@@ -280,11 +281,11 @@ impl Election {
 }
 
 impl Context {
-    fn grace_ms(&self) -> u64 {
-        let finalize_ms = self.config.finalize_ms;
-        let max_ms = GRACE_MAX_MS.max(self.config.sync_limit_ms);
-        let grown_ms = self.attempts.excusing(QUICK_ATTEMPTS).grow(finalize_ms, finalize_ms + max_ms) - finalize_ms;
-        grown_ms.max(2 * self.round_trip_ms)
+    fn grace(&self) -> Millis {
+        let finalize = self.config.finalize_wait;
+        let grace_max = GRACE_MAX.max(self.config.sync_limit);
+        let grown = self.attempts.excusing(QUICK_ATTEMPTS).grow(finalize, finalize + grace_max) - finalize;
+        grown.max(2 * self.round_trip)
     }
 
     fn state_under(&self, leader: Sid, membership: &Membership) -> PeerState {

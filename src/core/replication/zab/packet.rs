@@ -5,6 +5,7 @@ use bytes::{BufMut, Bytes};
 use super::member_card::{decode_cards, encode_cards};
 use super::{DigestMessage, Ensemble, EpochHistory, MemberCard, MoveMessage, PeerFeatures};
 use crate::database::auth::Identity;
+use crate::time::SessionTimeout;
 use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
 use crate::wire::jute::{JuteError, JuteWrite, Parsed, boolean, buffer, fail, int, long, text, vector};
 use crate::wire::proto::OpCode;
@@ -75,15 +76,15 @@ pub enum Packet {
     Pong {
         /// The zxid of the leader's PING.
         zxid: Zxid,
-        /// The sessions, each with its timeout, ms.
-        sessions: Vec<(SessionId, i32)>,
+        /// The sessions, each with its timeout.
+        sessions: Vec<(SessionId, SessionTimeout)>,
     },
     /// REVALIDATE, learner to leader: a client has moved to the learner with this session. Is the session valid?
     Revalidate {
         /// The session.
         session: SessionId,
-        /// Its timeout, ms.
-        timeout_ms: i32,
+        /// Its timeout.
+        timeout: SessionTimeout,
     },
     /// REVALIDATE, leader to learner: the response.
     Revalidated {
@@ -184,8 +185,8 @@ pub enum Packet {
     Digest(DigestMessage),
     /// Leader to zkd learner: this txn, which is not committed yet, ends a session that the learner has reported as active.
     Expiring(Zxid, SessionId),
-    /// Leader to zkd learner: sessions with ephemerals that have not been active in this epoch, each with its timeout, ms.
-    Unheard(Vec<(SessionId, i32)>),
+    /// Leader to zkd learner: sessions with ephemerals that have not been active in this epoch, each with its timeout.
+    Unheard(Vec<(SessionId, SessionTimeout)>),
     /// Leader to zkd follower: txns up to this one are committed as soon as the follower has flushed them too.
     Flushed(Zxid),
     /// Leader to zkd learner: the members that may be serving without leases, each with the time for which it may go on, ms.
@@ -347,9 +348,7 @@ impl Packet {
             Self::Unheard(sessions) => put_sessions(out, UNHEARD, Zxid(-1), sessions),
             Self::Flushed(zxid) => put(out, FLUSHED, *zxid, None),
             Self::Expiring(zxid, session) => put(out, EXPIRING, *zxid, Some(&session.0.to_be_bytes())),
-            Self::Revalidate { session, timeout_ms } => {
-                put_sessions(out, REVALIDATE, Zxid(-1), &[(*session, *timeout_ms)])
-            }
+            Self::Revalidate { session, timeout } => put_sessions(out, REVALIDATE, Zxid(-1), &[(*session, *timeout)]),
             Self::Revalidated { session, valid } => {
                 let mut data = Vec::with_capacity(9);
                 data.long(session.0);
@@ -490,6 +489,11 @@ fn quorum_packet(input: &[u8], field_bytes_max: usize) -> Result<Option<QuorumPa
     Ok(Some(QuorumPacket { kind, zxid: Zxid(zxid), data, identities, length: end }))
 }
 
+fn session_timeout(input: &[u8]) -> Parsed<'_, SessionTimeout> {
+    let (rest, timeout_ms) = int(input)?;
+    Ok((rest, SessionTimeout(timeout_ms)))
+}
+
 /// The number in the four bytes at `at`. They must exist.
 fn length_at(input: &[u8], at: usize) -> i32 {
     input[at..].first_chunk().map_or(-1, |bytes| i32::from_be_bytes(*bytes))
@@ -526,11 +530,11 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (ACK, _) => Packet::Ack(zxid),
         (COMMIT, _) => Packet::Commit(zxid),
         (PING, Recipient::Learner) => Packet::Ping(zxid),
-        (PING, Recipient::Leader) => Packet::Pong { zxid, sessions: pairs(data, int)? },
+        (PING, Recipient::Leader) => Packet::Pong { zxid, sessions: pairs(data, session_timeout)? },
         (REVALIDATE, Recipient::Leader) => {
             let (rest, session) = long(data)?;
-            let (_, timeout_ms) = int(rest)?;
-            Packet::Revalidate { session: SessionId(session), timeout_ms }
+            let (_, timeout) = session_timeout(rest)?;
+            Packet::Revalidate { session: SessionId(session), timeout }
         }
         (REVALIDATE, Recipient::Learner) => {
             let (rest, session) = long(data)?;
@@ -584,7 +588,7 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         }
         (FLUSHED, _) => Packet::Flushed(zxid),
         (EXPIRING, _) => Packet::Expiring(zxid, SessionId(long(data)?.1)),
-        (UNHEARD, _) => Packet::Unheard(pairs(data, int)?),
+        (UNHEARD, _) => Packet::Unheard(pairs(data, session_timeout)?),
         (unknown, _) => Packet::Unknown(unknown),
     })
 }
@@ -673,11 +677,11 @@ fn put_members(out: &mut impl BufMut, kind: i32, members: &[(Sid, u64)]) {
     put(out, kind, Zxid(-1), Some(&numbers.flat_map(u64::to_be_bytes).collect::<Vec<_>>()));
 }
 
-fn put_sessions(out: &mut impl BufMut, kind: i32, zxid: Zxid, sessions: &[(SessionId, i32)]) {
+fn put_sessions(out: &mut impl BufMut, kind: i32, zxid: Zxid, sessions: &[(SessionId, SessionTimeout)]) {
     let mut data = Vec::with_capacity(sessions.len() * 12);
-    for (session, timeout_ms) in sessions {
+    for (session, timeout) in sessions {
         data.long(session.0);
-        data.int(*timeout_ms);
+        data.int(timeout.0);
     }
     put(out, kind, zxid, Some(&data));
 }

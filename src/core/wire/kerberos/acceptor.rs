@@ -24,8 +24,9 @@ use super::messages::{
 use super::principal::Principal;
 use super::random::RandomBytes;
 use super::replay::{Remembered, ReplayCache};
-use super::time::time_ms;
+use super::time::wall_time;
 use super::token::{self, ContextFlags};
+use crate::time::{Millis, WallTime};
 
 /// The flag of postdated tickets that the KDC has not validated yet.
 const INVALID_TICKET: u32 = 1 << 24;
@@ -64,14 +65,14 @@ impl Acceptor {
         Self { permitted_types: types.into(), ..self }
     }
 
-    /// Checks the first token of a client. `wall_ms` is the time in milliseconds since the Unix epoch, `seed` is random.
+    /// Checks the first token of a client. `seed` is random.
     ///
     /// # Errors
     /// See [`KerberosError`].
     pub fn accept(
         &self,
         token: &[u8],
-        wall_ms: i64,
+        wall: WallTime,
         seed: [u8; 32],
         replays: &ReplayCache,
     ) -> Result<AcceptedLogin, KerberosError> {
@@ -92,15 +93,15 @@ impl Acceptor {
             return Err(KerberosError::Client { ticket: client, authenticator: named });
         }
         // First the clock: if it is wrong, the ticket may seem to begin in the future.
-        self.check_clock(&client, &authenticator, wall_ms)?;
-        self.check_times(&client, &ticket, wall_ms)?;
+        self.check_clock(&client, &authenticator, wall)?;
+        self.check_times(&client, &ticket, wall)?;
         let flags = authenticator.checksum.as_ref().and_then(ContextFlags::from_checksum);
         let flags = flags.ok_or(KerberosError::Syntax("checksum of the authenticator"))?;
         let subkey = match &authenticator.subkey {
             Some(subkey) => subkey.key().ok_or(KerberosError::Syntax("subkey"))?,
             None => session_key.clone(),
         };
-        self.remember(&client, &request, &authenticator, wall_ms, replays)?;
+        self.remember(&client, &request, &authenticator, wall, replays)?;
 
         let mut random = RandomBytes::new(seed);
         let first = authenticator.sequence.unwrap_or_default().0;
@@ -168,15 +169,23 @@ impl Acceptor {
         })
     }
 
-    fn check_times(&self, client: &Principal, ticket: &EncTicketPartFields, wall_ms: i64) -> Result<(), KerberosError> {
-        let skew_ms = self.skew_ms();
-        let starts_in_ms = time_ms(ticket.start_time.unwrap_or(ticket.auth_time)) - wall_ms;
-        if starts_in_ms > skew_ms || ticket.flags.0 & INVALID_TICKET != 0 {
-            return Err(KerberosError::NotYetValid { client: client.clone(), seconds: starts_in_ms.max(0) / 1000 });
+    fn check_times(
+        &self,
+        client: &Principal,
+        ticket: &EncTicketPartFields,
+        wall: WallTime,
+    ) -> Result<(), KerberosError> {
+        let skew = self.skew_max();
+        let starts_in = wall_time(ticket.start_time.unwrap_or(ticket.auth_time)).since(wall);
+        if starts_in > skew || ticket.flags.0 & INVALID_TICKET != 0 {
+            return Err(KerberosError::NotYetValid {
+                client: client.clone(),
+                seconds: starts_in.as_secs().cast_signed(),
+            });
         }
-        let ended_ms_ago = wall_ms - time_ms(ticket.end_time);
-        if ended_ms_ago > skew_ms {
-            return Err(KerberosError::Expired { client: client.clone(), seconds: ended_ms_ago / 1000 });
+        let ended_ago = wall.since(wall_time(ticket.end_time));
+        if ended_ago > skew {
+            return Err(KerberosError::Expired { client: client.clone(), seconds: ended_ago.as_secs().cast_signed() });
         }
         Ok(())
     }
@@ -185,14 +194,15 @@ impl Acceptor {
         &self,
         client: &Principal,
         authenticator: &AuthenticatorFields,
-        wall_ms: i64,
+        wall: WallTime,
     ) -> Result<(), KerberosError> {
-        let difference_ms = time_ms(authenticator.time) - wall_ms;
-        if difference_ms.abs() <= self.skew_ms() {
+        let client_time = wall_time(authenticator.time);
+        if client_time.abs_diff(wall) <= self.skew_max() {
             return Ok(());
         }
         let limit = self.clock_skew.as_secs();
-        Err(KerberosError::ClockSkew { client: client.clone(), seconds: difference_ms / 1000, limit })
+        let seconds = (client_time.unix_millis() - wall.unix_millis()) / 1000;
+        Err(KerberosError::ClockSkew { client: client.clone(), seconds, limit })
     }
 
     fn remember(
@@ -200,20 +210,20 @@ impl Acceptor {
         client: &Principal,
         request: &ApReqFields,
         authenticator: &AuthenticatorFields,
-        wall_ms: i64,
+        wall: WallTime,
         replays: &ReplayCache,
     ) -> Result<(), KerberosError> {
         // It was decrypted, so it is longer than a block.
         let tag = *request.authenticator.cipher.0.last_chunk().ok_or(KerberosError::Syntax("authenticator"))?;
-        match replays.remember(wall_ms, time_ms(authenticator.time) + self.skew_ms(), tag) {
+        match replays.remember(wall, wall_time(authenticator.time) + self.skew_max(), tag) {
             Remembered::New => Ok(()),
             Remembered::Replay => Err(KerberosError::Replay(client.clone())),
             Remembered::Full => Err(KerberosError::TooManyLogins),
         }
     }
 
-    fn skew_ms(&self) -> i64 {
-        i64::try_from(self.clock_skew.as_millis()).unwrap_or(i64::MAX / 4).min(i64::MAX / 4)
+    fn skew_max(&self) -> Millis {
+        Millis::from_duration(self.clock_skew)
     }
 }
 

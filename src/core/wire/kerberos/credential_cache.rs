@@ -18,6 +18,7 @@ use super::encryption::{EncryptionKey, EncryptionType};
 use super::messages::decode;
 use super::principal::Principal;
 use super::ticket::ServiceTicket;
+use crate::time::WallTime;
 
 /// The longest accepted file, bytes.
 pub const CREDENTIAL_CACHE_BYTES_MAX: usize = 4 << 20;
@@ -72,7 +73,7 @@ impl CredentialCache {
     pub fn login(&self) -> Option<&ServiceTicket> {
         let service = Principal::ticket_granting(self.client.realm(), self.client.realm());
         let fitting = self.tickets.iter().filter(|ticket| ticket.service == service && ticket.client == self.client);
-        fitting.max_by_key(|ticket| ticket.expires_ms)
+        fitting.max_by_key(|ticket| ticket.expires_at)
     }
 }
 
@@ -105,9 +106,11 @@ fn ticket(input: &mut Bytes<'_>, version: u8) -> CacheField<ServiceTicket> {
     };
     // The start is optional.
     let starts_s = if starts_s == 0 { login_s } else { starts_s };
-    let ms = |seconds: u32| i64::from(seconds) * 1000;
-    let (starts_ms, expires_ms, renewable_until_ms) = (ms(starts_s), ms(expires_s), ms(renewable_until_s));
-    Some(Some(ServiceTicket { client, service, starts_ms, expires_ms, renewable_until_ms, session_key, ticket }))
+    let time = |seconds: u32| WallTime::from_unix_millis(i64::from(seconds) * 1000);
+    let starts_at = time(starts_s);
+    let expires_at = time(expires_s);
+    let renewable_until = (renewable_until_s > 0).then(|| time(renewable_until_s));
+    Some(Some(ServiceTicket { client, service, starts_at, expires_at, renewable_until, session_key, ticket }))
 }
 
 fn name(input: &mut Bytes<'_>) -> CacheField<Principal> {

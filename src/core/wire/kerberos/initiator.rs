@@ -14,6 +14,7 @@ use super::random::RandomBytes;
 use super::ticket::ServiceTicket;
 use super::time::{microseconds, time_field};
 use super::token::{self, ContextFlags};
+use crate::time::WallTime;
 
 /// Who has to prove its identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,14 +37,13 @@ pub struct Initiator {
 }
 
 impl Initiator {
-    /// Makes the first token, which is for the service of the ticket. `wall_ms` is the time in milliseconds since the Unix epoch,
-    /// `seed` is random.
+    /// Makes the first token, which is for the service of the ticket. `seed` is random.
     #[must_use]
-    pub fn start(ticket: &ServiceTicket, wall_ms: i64, seed: [u8; 32], proof: Proof) -> (Vec<u8>, Self) {
+    pub fn start(ticket: &ServiceTicket, wall: WallTime, seed: [u8; 32], proof: Proof) -> (Vec<u8>, Self) {
         let mut random = RandomBytes::new(seed);
         let subkey = EncryptionKey::random(ticket.session_key.encryption_type(), &mut random);
         let sequence = random.sequence();
-        let (time, microseconds) = (time_field(wall_ms), microseconds(wall_ms, random.next()));
+        let (time, microseconds) = (time_field(wall), microseconds(wall, random.next()));
         let mutual = if proof == Proof::Mutual { ContextFlags::MUTUAL } else { 0 };
         let protections =
             ContextFlags::REPLAY | ContextFlags::SEQUENCE | ContextFlags::CONFIDENTIAL | ContextFlags::INTEGRITY;

@@ -24,7 +24,8 @@ use super::messages::{
 use super::principal::Principal;
 use super::random::RandomBytes;
 use super::ticket::ServiceTicket;
-use super::time::{microseconds, time_field, time_ms};
+use super::time::{microseconds, time_field, wall_time};
+use crate::time::{Millis, WallTime};
 
 const AS_REQ: u8 = 10;
 const TGS_REQ: u8 = 12;
@@ -116,7 +117,7 @@ pub struct KeytabLogin {
     client: Principal,
     keys: Vec<EncryptionKey>,
     body: KdcRequestBody,
-    wall_ms: i64,
+    wall: WallTime,
     random: RandomBytes,
     has_proved: bool,
 }
@@ -141,8 +142,7 @@ struct KnownType {
 }
 
 impl KeytabLogin {
-    /// Makes the first request. `keys` are those of the client, `wall_ms` is the time in milliseconds since the Unix epoch, and
-    /// `seed` is random.
+    /// Makes the first request. `keys` are those of the client, and `seed` is random.
     ///
     /// # Errors
     /// There is no key of an allowed encryption type.
@@ -150,7 +150,7 @@ impl KeytabLogin {
         client: Principal,
         keys: Vec<EncryptionKey>,
         conf: &Krb5Conf,
-        wall_ms: i64,
+        wall: WallTime,
         seed: [u8; 32],
     ) -> Result<(Vec<u8>, Self), KdcError> {
         let mut random = RandomBytes::new(seed);
@@ -161,18 +161,18 @@ impl KeytabLogin {
             return Err(if keys.is_empty() { KdcError::NoKey(client) } else { KdcError::ForbiddenTypes(client) });
         }
         let service = Principal::ticket_granting(client.realm(), client.realm());
-        let till_ms = wall_ms.saturating_add(i64::try_from(conf.ticket_lifetime.as_millis()).unwrap_or(i64::MAX));
+        let till = wall + Millis::from_duration(conf.ticket_lifetime);
         let body = KdcRequestBody {
             options: Flags(RENEWABLE_OK),
             client: Some(PrincipalName::new(&client)),
             realm: client.realm().into(),
             service: Some(PrincipalName::new(&service)),
-            till: time_field(till_ms),
+            till: time_field(till),
             renew_till: None,
             nonce: nonce(&mut random),
             encryption_types: types,
         };
-        let login = Self { client, keys, body, wall_ms, random, has_proved: false };
+        let login = Self { client, keys, body, wall, random, has_proved: false };
         Ok((login.request(None), login))
     }
 
@@ -193,7 +193,7 @@ impl KeytabLogin {
                 self.has_proved = true;
                 return Ok(KdcStep::Send(request));
             }
-            Err(error) => return Err(refused(&error, self.wall_ms)),
+            Err(error) => return Err(refused(&error, self.wall)),
         };
         let usage = KeyUsage::LOGIN_REPLY;
         let plain = self.keys.iter().find_map(|key| reply.encrypted.decrypt(key, usage));
@@ -220,8 +220,8 @@ impl KeytabLogin {
                 && types.as_ref().is_none_or(|types| types.iter().any(|known| known.encryption_type == number))
         };
         let key = self.keys.iter().find(known).ok_or_else(|| KdcError::KeyTypes(self.client.clone()))?;
-        let microseconds = Some(microseconds(self.wall_ms, self.random.next()));
-        let time = EncryptedTime { time: time_field(self.wall_ms), microseconds };
+        let microseconds = Some(microseconds(self.wall, self.random.next()));
+        let time = EncryptedTime { time: time_field(self.wall), microseconds };
         let proof = EncryptedData::new(key, KeyUsage::LOGIN_TIME, self.random.next(), &time);
         Ok(self.request(Some(vec![PaData { data_type: PA_ENC_TIMESTAMP, value: Octets(encode(&proof)) }])))
     }
@@ -234,7 +234,7 @@ pub struct TicketRequest {
     service: Principal,
     session_key: EncryptionKey,
     nonce: Unsigned,
-    wall_ms: i64,
+    wall: WallTime,
 }
 
 /// What a ticket-granting ticket is exchanged for.
@@ -253,7 +253,7 @@ impl TicketRequest {
         granting: &ServiceTicket,
         wanted: Wanted<'_>,
         conf: &Krb5Conf,
-        wall_ms: i64,
+        wall: WallTime,
         seed: [u8; 32],
     ) -> (Vec<u8>, Self) {
         let mut random = RandomBytes::new(seed);
@@ -267,7 +267,9 @@ impl TicketRequest {
             client: None,
             realm: granting.service.granted_realm().unwrap_or_else(|| granting.service.realm()).into(),
             service: Some(PrincipalName::new(service)),
-            till: time_field(granting.expires_ms.max(granting.renewable_until_ms)),
+            till: time_field(
+                granting.renewable_until.map_or(granting.expires_at, |until| until.max(granting.expires_at)),
+            ),
             renew_till: None,
             nonce,
             encryption_types: conf.ticket_types.iter().map(|wanted| wanted.number()).collect(),
@@ -282,8 +284,8 @@ impl TicketRequest {
             client_realm: granting.client.realm().into(),
             client: PrincipalName::new(&granting.client),
             checksum: Some(checksum),
-            microseconds: microseconds(wall_ms, random.next()),
-            time: time_field(wall_ms),
+            microseconds: microseconds(wall, random.next()),
+            time: time_field(wall),
             subkey: None,
             sequence: None,
             authorization_data: None,
@@ -307,7 +309,7 @@ impl TicketRequest {
             body,
         });
         let (client, service, session_key) = (granting.client.clone(), service.clone(), key.clone());
-        (encode(&request), Self { client, service, session_key, nonce, wall_ms })
+        (encode(&request), Self { client, service, session_key, nonce, wall })
     }
 
     /// Handles the KDC's response. The ticket is for the requested service, or is a referral: a ticket for the ticket-granting
@@ -316,7 +318,7 @@ impl TicketRequest {
     /// # Errors
     /// See [`KdcError`].
     pub fn finish(&self, answer: &[u8]) -> Result<ServiceTicket, KdcError> {
-        let Application(reply) = answer_or_error::<TgsRep>(answer)?.map_err(|error| refused(&error, self.wall_ms))?;
+        let Application(reply) = answer_or_error::<TgsRep>(answer)?.map_err(|error| refused(&error, self.wall))?;
         let plain = reply.encrypted.decrypt(&self.session_key, KeyUsage::TICKET_REPLY);
         let plain = plain.ok_or(KerberosError::SessionKey("response"))?;
         let Application(part) = decode::<EncTgsRepPart>("response", &plain)?;
@@ -344,10 +346,10 @@ fn answer_or_error<'a, T: der::Decode<'a>>(answer: &'a [u8]) -> Result<Result<T,
     }
 }
 
-fn refused(error: &KrbErrorFields, wall_ms: i64) -> KdcError {
+fn refused(error: &KrbErrorFields, wall: WallTime) -> KdcError {
     let mut reason = error.reason();
     if error.code == CLOCK_SKEW {
-        let seconds = time_ms(error.time) / 1000 - wall_ms / 1000;
+        let seconds = wall_time(error.time).unix_seconds() - wall.unix_seconds();
         reason = format!("{reason}: the KDC's clock differs by {seconds} s from this host's");
     }
     KdcError::Refused { code: error.code, reason }
@@ -361,9 +363,9 @@ fn new_ticket(reply: &KdcReply, part: &EncKdcRepPart, nonce: Unsigned) -> Result
     Ok(ServiceTicket {
         client: reply.client.principal(&reply.client_realm).map_err(name)?,
         service: part.service.principal(&part.service_realm).map_err(name)?,
-        starts_ms: time_ms(part.start_time.unwrap_or(part.auth_time)),
-        expires_ms: time_ms(part.end_time),
-        renewable_until_ms: part.renew_till.map_or(0, time_ms),
+        starts_at: wall_time(part.start_time.unwrap_or(part.auth_time)),
+        expires_at: wall_time(part.end_time),
+        renewable_until: part.renew_till.map(wall_time),
         session_key: part.key.key().ok_or(KerberosError::Syntax("session key"))?,
         ticket: reply.ticket.clone(),
     })

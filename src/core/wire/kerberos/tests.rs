@@ -16,9 +16,10 @@ use super::random::RandomBytes;
 use super::time::time_field;
 use super::token;
 use super::*;
+use crate::time::{Millis, WallTime};
 
-pub const NOW_MS: i64 = 1_800_000_000_123;
-const MINUTE_MS: i64 = 60_000;
+pub const NOW: WallTime = WallTime::from_unix_millis(1_800_000_000_123);
+const MINUTE: Millis = Millis(60_000);
 const CLOCK_SKEW: Duration = Duration::from_secs(300);
 
 pub fn principal(name: &str) -> Principal {
@@ -68,16 +69,16 @@ impl Service {
     pub fn ticket(&self, client: &str) -> ServiceTicket {
         let client = principal(client);
         let session_key = key(self.key.encryption_type(), 2);
-        let (starts_ms, expires_ms) = (NOW_MS, NOW_MS + 600 * MINUTE_MS);
+        let (starts_at, expires_at) = (NOW, NOW + 600 * MINUTE);
         let encrypted: EncTicketPart = Application(EncTicketPartFields {
             flags: Flags(0),
             key: KeyFields::new(&session_key),
             client_realm: client.realm().into(),
             client: PrincipalName::new(&client),
             transited: Any::new(Tag::Sequence, []).unwrap(),
-            auth_time: time_field(starts_ms),
+            auth_time: time_field(starts_at),
             start_time: None,
-            end_time: time_field(expires_ms),
+            end_time: time_field(expires_at),
             renew_till: None,
             addresses: None,
             authorization_data: None,
@@ -91,7 +92,7 @@ impl Service {
             encrypted,
         });
         let service = self.name.clone();
-        ServiceTicket { client, service, starts_ms, expires_ms, renewable_until_ms: 0, session_key, ticket }
+        ServiceTicket { client, service, starts_at, expires_at, renewable_until: None, session_key, ticket }
     }
 }
 
@@ -99,13 +100,13 @@ fn service() -> Service {
     Service::new("zookeeper/localhost", EncryptionType::Aes256Sha1)
 }
 
-fn token_at(wall_ms: i64) -> Vec<u8> {
-    Initiator::start(&service().ticket("bob"), wall_ms, [4; 32], Proof::Mutual).0
+fn token_at(wall: WallTime) -> Vec<u8> {
+    Initiator::start(&service().ticket("bob"), wall, [4; 32], Proof::Mutual).0
 }
 
 /// Why the acceptor refuses the token.
-fn refusal(acceptor: &Acceptor, token: &[u8], wall_ms: i64) -> KerberosError {
-    acceptor.accept(token, wall_ms, [5; 32], &ReplayCache::default()).map(|accepted| accepted.client).unwrap_err()
+fn refusal(acceptor: &Acceptor, token: &[u8], wall: WallTime) -> KerberosError {
+    acceptor.accept(token, wall, [5; 32], &ReplayCache::default()).map(|accepted| accepted.client).unwrap_err()
 }
 
 #[test]
@@ -113,8 +114,8 @@ fn both_sides_share_a_context_after_a_login() {
     for encryption_type in EncryptionType::ALL {
         let service = Service::new("zookeeper/localhost", encryption_type);
         for proof in [Proof::Client, Proof::Mutual] {
-            let (token, initiator) = Initiator::start(&service.ticket("bob"), NOW_MS, [4; 32], proof);
-            let accepted = service.acceptor().accept(&token, NOW_MS, [5; 32], &ReplayCache::default()).unwrap();
+            let (token, initiator) = Initiator::start(&service.ticket("bob"), NOW, [4; 32], proof);
+            let accepted = service.acceptor().accept(&token, NOW, [5; 32], &ReplayCache::default()).unwrap();
             assert_eq!(accepted.client, principal("bob"));
             assert_eq!(accepted.reply.is_some(), proof == Proof::Mutual);
             let mut client = initiator.finish(accepted.reply.as_deref()).unwrap();
@@ -132,8 +133,8 @@ fn both_sides_share_a_context_after_a_login() {
 
 #[test]
 fn a_wrapped_message_is_accepted_once_in_order_and_unchanged() {
-    let (token, initiator) = Initiator::start(&service().ticket("bob"), NOW_MS, [4; 32], Proof::Client);
-    let mut server = service().acceptor().accept(&token, NOW_MS, [5; 32], &ReplayCache::default()).unwrap().context;
+    let (token, initiator) = Initiator::start(&service().ticket("bob"), NOW, [4; 32], Proof::Client);
+    let mut server = service().acceptor().accept(&token, NOW, [5; 32], &ReplayCache::default()).unwrap().context;
     let mut client = initiator.finish(None).unwrap();
     let first = client.wrap(b"first", Protection::Signed);
     let second = client.wrap(b"second", Protection::Encrypted);
@@ -159,36 +160,36 @@ fn a_wrapped_message_is_accepted_once_in_order_and_unchanged() {
 
 #[test]
 fn a_token_is_accepted_once() {
-    let (acceptor, token, replays) = (service().acceptor(), token_at(NOW_MS), ReplayCache::default());
-    acceptor.accept(&token, NOW_MS, [5; 32], &replays).unwrap();
-    let again = acceptor.accept(&token, NOW_MS + 5 * MINUTE_MS - 200, [5; 32], &replays);
+    let (acceptor, token, replays) = (service().acceptor(), token_at(NOW), ReplayCache::default());
+    acceptor.accept(&token, NOW, [5; 32], &replays).unwrap();
+    let again = acceptor.accept(&token, NOW + 5 * MINUTE - Millis(200), [5; 32], &replays);
     assert_eq!(again.map(|accepted| accepted.client), Err(KerberosError::Replay(principal("bob"))));
-    let later = acceptor.accept(&token, NOW_MS + 5 * MINUTE_MS + 1, [5; 32], &replays);
+    let later = acceptor.accept(&token, NOW + 5 * MINUTE + Millis(1), [5; 32], &replays);
     assert!(matches!(later, Err(KerberosError::ClockSkew { seconds: -300, .. })));
     // Two logins of the same millisecond are different ones.
-    let (other, _) = Initiator::start(&service().ticket("bob"), NOW_MS, [6; 32], Proof::Client);
-    acceptor.accept(&other, NOW_MS, [5; 32], &replays).unwrap();
+    let (other, _) = Initiator::start(&service().ticket("bob"), NOW, [6; 32], Proof::Client);
+    acceptor.accept(&other, NOW, [5; 32], &replays).unwrap();
 }
 
 #[test]
 fn the_reason_of_a_refusal_is_told() {
-    let (service, token) = (service(), token_at(NOW_MS));
-    let reason = |acceptor: &Acceptor| refusal(acceptor, &token, NOW_MS).to_string();
+    let (service, token) = (service(), token_at(NOW));
+    let reason = |acceptor: &Acceptor| refusal(acceptor, &token, NOW).to_string();
     let with_key = |change: fn(&mut Service)| {
         let mut other = self::service();
         change(&mut other);
         reason(&other.acceptor())
     };
     assert_eq!(
-        refusal(&service.acceptor(), &token, NOW_MS + 6 * MINUTE_MS).to_string(),
+        refusal(&service.acceptor(), &token, NOW + 6 * MINUTE).to_string(),
         "clock skew too great: the clock of bob@EXAMPLE.COM differs by -360 s from this server's, and at most 300 s are allowed"
     );
-    let expired = NOW_MS + 610 * MINUTE_MS;
+    let expired = NOW + 610 * MINUTE;
     assert_eq!(
         refusal(&service.acceptor(), &token_at(expired), expired).to_string(),
         "the ticket of bob@EXAMPLE.COM expired 600 s ago"
     );
-    let early = NOW_MS - 10 * MINUTE_MS;
+    let early = NOW - 10 * MINUTE;
     assert_eq!(
         refusal(&service.acceptor(), &token_at(early), early).to_string(),
         "the ticket of bob@EXAMPLE.COM becomes valid in 599 s"
@@ -225,7 +226,7 @@ fn the_reason_of_a_refusal_is_told() {
 #[test]
 fn a_service_with_two_names_and_one_key_accepts_both() {
     let alias = Service { name: principal("zookeeper/alias"), ..service() };
-    let accepted = alias.acceptor().accept(&token_at(NOW_MS), NOW_MS, [5; 32], &ReplayCache::default());
+    let accepted = alias.acceptor().accept(&token_at(NOW), NOW, [5; 32], &ReplayCache::default());
     assert_eq!(accepted.unwrap().client, principal("bob"));
 }
 
@@ -257,10 +258,10 @@ fn a_service_finds_its_key_as_java_does() {
         (2, &[(NAME, 2, 9), ("zookeeper/other", 2, 1)], false),
     ] {
         let ticket = Service { version, ..service() }.ticket("bob");
-        let (token, _) = Initiator::start(&ticket, NOW_MS, [4; 32], Proof::Client);
+        let (token, _) = Initiator::start(&ticket, NOW, [4; 32], Proof::Client);
         for own in [Some(principal(NAME)), None] {
             let acceptor = Acceptor::new(Arc::new(keytab_of(entries)), own, CLOCK_SKEW);
-            let accepted = acceptor.accept(&token, NOW_MS, [5; 32], &ReplayCache::default());
+            let accepted = acceptor.accept(&token, NOW, [5; 32], &ReplayCache::default());
             assert_eq!(accepted.is_ok(), expected, "{version} {entries:?}");
         }
     }
@@ -315,29 +316,29 @@ fn entries_that_cannot_be_used_do_not_spoil_a_keytab() {
 fn a_session_key_must_have_a_permitted_type() {
     let only = |permitted| service().acceptor().permitting(&[permitted]);
     let error = KerberosError::ForbiddenType { client: principal("bob"), encryption_type: EncryptionType::Aes256Sha1 };
-    assert_eq!(refusal(&only(EncryptionType::Aes256Sha384), &token_at(NOW_MS), NOW_MS), error);
-    only(EncryptionType::Aes256Sha1).accept(&token_at(NOW_MS), NOW_MS, [5; 32], &ReplayCache::default()).unwrap();
+    assert_eq!(refusal(&only(EncryptionType::Aes256Sha384), &token_at(NOW), NOW), error);
+    only(EncryptionType::Aes256Sha1).accept(&token_at(NOW), NOW, [5; 32], &ReplayCache::default()).unwrap();
 }
 
 #[test]
 fn the_client_in_the_authenticator_is_the_one_in_the_ticket() {
     let ticket = ServiceTicket { client: principal("admin"), ..service().ticket("bob") };
-    let (token, _) = Initiator::start(&ticket, NOW_MS, [4; 32], Proof::Client);
+    let (token, _) = Initiator::start(&ticket, NOW, [4; 32], Proof::Client);
     let error = KerberosError::Client { ticket: principal("bob"), authenticator: principal("admin") };
-    assert_eq!(refusal(&service().acceptor(), &token, NOW_MS), error);
+    assert_eq!(refusal(&service().acceptor(), &token, NOW), error);
 }
 
 #[test]
 fn the_service_proves_that_it_can_read_the_ticket() {
     let ticket = service().ticket("bob");
-    let (token, initiator) = Initiator::start(&ticket, NOW_MS, [4; 32], Proof::Mutual);
-    let accepted = service().acceptor().accept(&token, NOW_MS, [5; 32], &ReplayCache::default()).unwrap();
+    let (token, initiator) = Initiator::start(&ticket, NOW, [4; 32], Proof::Mutual);
+    let accepted = service().acceptor().accept(&token, NOW, [5; 32], &ReplayCache::default()).unwrap();
     let reply = accepted.reply.unwrap();
     assert_eq!(initiator.clone().finish(None).unwrap_err(), KerberosError::NoProof);
-    let (_, other) = Initiator::start(&ticket, NOW_MS + 1000, [4; 32], Proof::Mutual);
+    let (_, other) = Initiator::start(&ticket, NOW + Millis(1000), [4; 32], Proof::Mutual);
     assert_eq!(other.finish(Some(&reply)).unwrap_err(), KerberosError::OtherLogin);
     let stranger = ServiceTicket { session_key: key(EncryptionType::Aes256Sha1, 9), ..ticket };
-    let (_, stranger) = Initiator::start(&stranger, NOW_MS, [4; 32], Proof::Mutual);
+    let (_, stranger) = Initiator::start(&stranger, NOW, [4; 32], Proof::Mutual);
     assert_eq!(stranger.finish(Some(&reply)).unwrap_err(), KerberosError::SessionKey("service's response"));
     initiator.finish(Some(&reply)).unwrap();
 }
@@ -345,10 +346,10 @@ fn the_service_proves_that_it_can_read_the_ticket() {
 #[test]
 fn other_mechanisms_are_named() {
     let spnego = [0x60, 10, 6, 6, 0x2b, 6, 1, 5, 5, 2, 0xa0, 0];
-    assert_eq!(refusal(&service().acceptor(), &spnego, NOW_MS), KerberosError::Mechanism);
-    assert_eq!(refusal(&service().acceptor(), b"NTLMSSP\0", NOW_MS), KerberosError::Syntax("token"));
+    assert_eq!(refusal(&service().acceptor(), &spnego, NOW), KerberosError::Mechanism);
+    assert_eq!(refusal(&service().acceptor(), b"NTLMSSP\0", NOW), KerberosError::Syntax("token"));
     assert_eq!(
-        refusal(&service().acceptor(), &[0x60; TOKEN_BYTES_MAX + 1], NOW_MS),
+        refusal(&service().acceptor(), &[0x60; TOKEN_BYTES_MAX + 1], NOW),
         KerberosError::Long(TOKEN_BYTES_MAX + 1)
     );
 }
@@ -375,8 +376,8 @@ pub fn mutate(bytes: &[u8], random: &mut fastrand::Rng) -> Vec<u8> {
 #[test]
 fn damaged_messages_and_files_are_errors_and_nothing_worse() {
     let service = service();
-    let (token, initiator) = Initiator::start(&service.ticket("bob"), NOW_MS, [4; 32], Proof::Mutual);
-    let accepted = service.acceptor().accept(&token, NOW_MS, [5; 32], &ReplayCache::default()).unwrap();
+    let (token, initiator) = Initiator::start(&service.ticket("bob"), NOW, [4; 32], Proof::Mutual);
+    let accepted = service.acceptor().accept(&token, NOW, [5; 32], &ReplayCache::default()).unwrap();
     let reply = accepted.reply.unwrap();
     let mut context = accepted.context;
     let (_, request) = token::unframe(&token).unwrap();
@@ -402,7 +403,7 @@ fn damaged_messages_and_files_are_errors_and_nothing_worse() {
         let changed = mutate(&token, &mut random);
         if changed != token {
             // What is not encrypted names the service and versions. Whatever that says, the client stays the same.
-            if let Ok(accepted) = service.acceptor().accept(&changed, NOW_MS, [5; 32], &ReplayCache::default()) {
+            if let Ok(accepted) = service.acceptor().accept(&changed, NOW, [5; 32], &ReplayCache::default()) {
                 assert_eq!(accepted.client, principal("bob"));
             }
         }
@@ -439,10 +440,10 @@ fn tokens_of_java_and_mit_are_accepted() {
     let found: Vec<_> = keytab.newest_keys(&service).iter().map(|entry| entry.key.encryption_type()).collect();
     assert_eq!(found, [EncryptionType::Aes256Sha1, EncryptionType::Aes128Sha1]);
     let acceptor = Acceptor::new(Arc::new(keytab), Some(service), CLOCK_SKEW);
-    let wall_ms = recorded.text("time").parse().unwrap();
+    let wall = WallTime::from_unix_millis(recorded.text("time").parse().unwrap());
     for client in ["java", "mit"] {
         let login = recorded.bytes(&format!("{client}_login"));
-        let mut accepted = acceptor.accept(&login, wall_ms, [5; 32], &ReplayCache::default()).unwrap();
+        let mut accepted = acceptor.accept(&login, wall, [5; 32], &ReplayCache::default()).unwrap();
         assert_eq!((accepted.client, accepted.reply), (principal("bob"), None));
         assert_eq!(accepted.context.unwrap(&recorded.bytes(&format!("{client}_message"))), Ok(b"hello".to_vec()));
     }
@@ -455,8 +456,8 @@ fn a_credential_cache_of_kinit_has_a_login() {
     assert_eq!(cache.client, principal("bob"));
     let login = cache.login().unwrap();
     assert_eq!(login.service, principal("krbtgt/EXAMPLE.COM"));
-    assert_eq!(login.expires_ms - login.starts_ms, 600 * MINUTE_MS);
-    assert!(login.renewable_until_ms > login.expires_ms);
+    assert_eq!(login.expires_at.since(login.starts_at), 600 * MINUTE);
+    assert!(login.renewable_until > Some(login.expires_at));
 
     assert_eq!(CredentialCache::parse(b"\x05\x03").unwrap_err(), CredentialCacheError::Format);
     assert!(matches!(CredentialCache::parse(&file[..file.len() - 1]), Err(CredentialCacheError::Damaged(_))));

@@ -3,6 +3,7 @@
 use super::encryption::EncryptionKey;
 use super::messages::Ticket;
 use super::principal::Principal;
+use crate::time::WallTime;
 
 /// A ticket for one service, with the key that the client shares with that service. `Debug` does not print the key.
 #[derive(Clone, Debug)]
@@ -11,12 +12,12 @@ pub struct ServiceTicket {
     pub client: Principal,
     /// What it is for.
     pub service: Principal,
-    /// The start of its validity, in milliseconds since the Unix epoch. Never later than the time it was issued.
-    pub starts_ms: i64,
-    /// Until when it is valid, milliseconds since the Unix epoch.
-    pub expires_ms: i64,
-    /// Until when it can be renewed. 0: it cannot.
-    pub renewable_until_ms: i64,
+    /// The start of its validity. Never later than the time it was issued.
+    pub starts_at: WallTime,
+    /// Until when it is valid.
+    pub expires_at: WallTime,
+    /// Until when it can be renewed. `None` if it cannot.
+    pub renewable_until: Option<WallTime>,
     pub(super) session_key: EncryptionKey,
     pub(super) ticket: Ticket,
 }
@@ -24,9 +25,9 @@ pub struct ServiceTicket {
 impl ServiceTicket {
     /// Whether 80% of its lifetime has passed, so that it is due for renewal. Java's clients have the same threshold.
     #[must_use]
-    pub const fn is_old(&self, wall_ms: i64) -> bool {
-        let lifetime_ms = self.expires_ms.saturating_sub(self.starts_ms);
-        wall_ms.saturating_sub(self.starts_ms) >= lifetime_ms / 5 * 4
+    pub fn is_old(&self, wall: WallTime) -> bool {
+        let lifetime = self.expires_at.since(self.starts_at);
+        wall >= self.starts_at + lifetime / 5 * 4
     }
 
     /// Whether both are copies of one ticket.
@@ -37,7 +38,7 @@ impl ServiceTicket {
 
     /// Whether it has expired.
     #[must_use]
-    pub const fn is_expired(&self, wall_ms: i64) -> bool {
-        wall_ms >= self.expires_ms
+    pub fn is_expired(&self, wall: WallTime) -> bool {
+        wall >= self.expires_at
     }
 }

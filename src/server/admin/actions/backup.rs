@@ -11,9 +11,10 @@ use crate::client::api::{Acknowledged, ReportBackup};
 use crate::database::storage::last_backup::{BackupEnd, LAST_BACKUP_FILE};
 use crate::disk::{NewFile, ReadOnlyDisk};
 use crate::server::admin::workers::ADMIN_WORK;
+use crate::time::{Millis, WallTime};
 
-/// A backup that seems to end further in the future than this was recorded before the clock was set back, ms.
-const AHEAD_MAX_MS: i64 = 60_000;
+/// A backup that seems to end further in the future than this was recorded before the clock was set back.
+const AHEAD_MAX: Millis = Millis(60_000);
 
 /// The most recent backup that was reported to this server.
 #[derive(Debug, Default)]
@@ -32,8 +33,8 @@ impl BackupRecord {
     }
 
     /// Returns `None` if no backup is known.
-    pub(in crate::server::admin) fn end(&self, wall_ms: i64) -> Option<BackupEnd> {
-        self.end.lock().filter(|end| end.time_ms <= wall_ms.saturating_add(AHEAD_MAX_MS))
+    pub(in crate::server::admin) fn end(&self, wall: WallTime) -> Option<BackupEnd> {
+        self.end.lock().filter(|end| end.time() <= wall + AHEAD_MAX)
     }
 
     fn save(&self, dir: &Path) -> io::Result<()> {
@@ -51,17 +52,17 @@ pub(in super::super) async fn run(
     call: &ActionCall,
     ReportBackup { zxid, age_ms }: ReportBackup,
 ) -> ApiResult<Acknowledged> {
-    let (record, wall_ms) = (Arc::clone(&call.view.backup), call.view.clock.now().wall_ms);
-    let time_ms = wall_ms.saturating_sub_unsigned(age_ms);
-    if time_ms <= 0 {
+    let (record, wall) = (Arc::clone(&call.view.backup), call.view.clock.now().wall);
+    let time = wall - Millis(age_ms);
+    if time <= WallTime::UNIX_EPOCH {
         return Err(ApiError::invalid(format!("age_ms={age_ms}: that is before 1970")));
     }
     // Several locations can be in use. The age of a report is uncertain by the time that it has travelled.
-    let is_later = |known: BackupEnd| known.time_ms > time_ms && known.zxid >= zxid;
-    if record.end(wall_ms).is_some_and(is_later) {
+    let is_later = |known: BackupEnd| known.time() > time && known.zxid >= zxid;
+    if record.end(wall).is_some_and(is_later) {
         return Ok(Acknowledged { message: "A more recent backup is already known.".to_owned() });
     }
-    *record.end.lock() = Some(BackupEnd { time_ms, zxid });
+    *record.end.lock() = Some(BackupEnd { time_ms: time.unix_millis(), zxid });
     let dir = call.view.info.snapshot_dir.clone();
     let saved = ADMIN_WORK.run(move || record.save(&dir)).await.flatten();
     saved.map_err(|error| {

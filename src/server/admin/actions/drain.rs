@@ -76,7 +76,7 @@ pub(in super::super) async fn drain(call: &ActionCall, request: DrainMember) -> 
     }
     announce(view);
     Event::DrainBegan { clients, over }.report();
-    let steps = DrainSteps::new(Sid(own_id(view).unwrap_or(0)), view.clock.now().steady_ms, &liveness(view, &overview));
+    let steps = DrainSteps::new(Sid(own_id(view).unwrap_or(0)), view.clock.now().instant, &liveness(view, &overview));
     tokio::spawn(task::run(view.clone(), number, ClosingPace::new(clients, over), steps));
     call.progress(format!("Draining {name} will {plan}.{cost}{warning}"));
     wait(call, number, deadline).await

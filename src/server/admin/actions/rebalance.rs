@@ -20,6 +20,7 @@ use crate::client::overview::Overview;
 use crate::net::Comebacks;
 use crate::replication::peer::Mode;
 use crate::server::admin::view::ServerView;
+use crate::time::{self};
 
 const ROUNDS_MAX: u32 = 10;
 /// Rebalancing gives up after this many rounds in a row in which every client has come back.
@@ -35,7 +36,7 @@ pub(in super::super) async fn run(call: &ActionCall, Rebalance { over, dry_run }
     let Ok(mut comebacks) = view.connections.rebalancing.try_lock() else {
         return Err(ApiError::refused(format!("{name} is rebalancing already")));
     };
-    comebacks.expire(view.clock.now().steady_ms);
+    comebacks.expire(view.clock.now().instant);
     let overview = call.overview().await;
     let (mut share, before) = (ClientShare::of(&overview), view.connections.num_clients());
     let surplus = share.surplus(before);
@@ -82,13 +83,13 @@ fn hindrance(view: &ServerView, overview: &Overview) -> Option<&'static str> {
 }
 
 /// Whether a client can be expected to resume its session if its connection is closed now.
-fn may_close(client: &PresentClient, spared: &HashSet<IpAddr>, now_ms: u64) -> bool {
+fn may_close(client: &PresentClient, spared: &HashSet<IpAddr>, now: time::Instant) -> bool {
     let is_open = client.connection.lock().is_open();
     is_open
         && client.resumes_session
         && client.obstacle.is_none()
         && !spared.contains(&client.connection.address().ip())
-        && !client.is_silent(now_ms)
+        && !client.is_silent(now)
 }
 
 struct Rebalancing<'a> {
@@ -141,11 +142,10 @@ impl Rebalancing<'_> {
     /// Up to `count` clients to close. Those with ephemerals come late, because a recipe such as Curator's `LeaderLatch` gives up
     /// its role when the connection is lost.
     fn candidates(&self, count: u64) -> Vec<PresentClient> {
-        let now_ms = self.call.view.clock.now().steady_ms;
+        let now = self.call.view.clock.now().instant;
         let mut clients = present_clients(&self.call.view);
         let spared = self.comebacks.spared_addresses();
-        clients
-            .retain(|client| self.comebacks.of(client.session) < COMEBACKS_MAX && may_close(client, &spared, now_ms));
+        clients.retain(|client| self.comebacks.of(client.session) < COMEBACKS_MAX && may_close(client, &spared, now));
         // Neighbours in time often belong to one application, which should not lose all its connections at once.
         fastrand::shuffle(&mut clients);
         clients.sort_by_cached_key(|client| (self.comebacks.of(client.session), client.has_ephemerals));
@@ -165,10 +165,10 @@ impl Rebalancing<'_> {
             let spared = self.comebacks.spared_addresses();
             let deadline = Instant::now() + OVERVIEW_INTERVAL;
             while clients.peek().is_some() && self.pace.wait(deadline).await {
-                let now_ms = call.view.clock.now().steady_ms;
-                if let Some(client) = clients.next().filter(|client| may_close(client, &spared, now_ms)) {
+                let now = call.view.clock.now().instant;
+                if let Some(client) = clients.next().filter(|client| may_close(client, &spared, now)) {
                     client.connection.interrupt(|state| state.dismiss());
-                    self.closed.add(client, now_ms);
+                    self.closed.add(client, now);
                     self.pace.count();
                 }
             }

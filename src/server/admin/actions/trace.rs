@@ -108,7 +108,7 @@ impl TraceStream<'_> {
     async fn send_dropped(&mut self) {
         let count = self.queue.dropped() - self.dropped;
         if count > 0 {
-            let time_ms = self.call.view.clock.now().wall_ms;
+            let time_ms = self.call.view.clock.now().wall.unix_millis();
             self.call
                 .item(json!({ "time_ms": time_ms, "member": self.member, "kind": "dropped", "count": count }))
                 .await;

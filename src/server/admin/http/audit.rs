@@ -11,12 +11,13 @@ use super::rights::Visitor;
 use super::routes::AdminRoute;
 use crate::config::{SharedSettings, has_secret};
 use crate::database::pipeline::audit_action;
+use crate::time::{Instant, Millis};
 
-/// A continuous backup downloads all the time, so each caller gets one line for each route in this time, ms.
-const SUMMARY_MS: u64 = 600_000;
+/// A continuous backup downloads all the time, so each caller gets one line for each route in this time.
+const SUMMARY_INTERVAL: Millis = Millis(600_000);
 
-/// When a caller's download was last logged, ms.
-static SUMMARISED: Mutex<BTreeMap<(&str, IpAddr, String), u64>> = Mutex::new(BTreeMap::new());
+/// When a caller's download was last logged.
+static SUMMARISED: Mutex<BTreeMap<(&str, IpAddr, String), Instant>> = Mutex::new(BTreeMap::new());
 
 /// Which requests for a route are in the audit log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,7 +61,7 @@ impl AdminRoute {
             (Audit::Never, _) | (_, AuditResult::Invoked) => return,
             (_, AuditResult::Ended { is_success: false }) => "failure",
             (Audit::Failures, _) => return,
-            (Audit::Summary, _) if !self.begins_summary(view.clock.now().steady_ms, visitor) => return,
+            (Audit::Summary, _) if !self.begins_summary(view.clock.now().instant, visitor) => return,
             _ => "success",
         };
         if view.database.read().audits() {
@@ -68,12 +69,12 @@ impl AdminRoute {
         }
     }
 
-    fn begins_summary(&self, now_ms: u64, Visitor { from, ip, user, .. }: &Visitor) -> bool {
+    fn begins_summary(&self, now: Instant, Visitor { from, ip, user, .. }: &Visitor) -> bool {
         let (mut logged, key) = (SUMMARISED.lock(), (self.primary(), *ip, user.clone()));
-        logged.retain(|_, at_ms| now_ms < *at_ms + SUMMARY_MS);
+        logged.retain(|_, at| now < *at + SUMMARY_INTERVAL);
         let is_first = !logged.contains_key(&key);
         if is_first {
-            logged.insert(key, now_ms);
+            logged.insert(key, now);
             tracing::info!(%from, user, command = self.primary(), "a caller downloads the database");
         }
         is_first

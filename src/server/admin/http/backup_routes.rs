@@ -21,6 +21,7 @@ use super::routes::{AdminRoute, HttpCall, HttpResult};
 use super::server::{Admin, document, error};
 use crate::disk::{BackgroundPace, BackgroundSpeed};
 use crate::metrics::Counter;
+use crate::time::Millis;
 
 /// If a restore fails early, the server still reads the rest of the request body for this time: a client that is sending does not
 /// read the response.
@@ -36,9 +37,9 @@ fn check_last_zxid(admin: &Admin, route: &AdminRoute) -> ApiResult<()> {
     if admin.snapshot_last_zxid { Ok(()) } else { Err(ApiError::failed(why())) }
 }
 
-fn too_soon(admin: &Admin, route: &AdminRoute, counter: Counter, wait_ms: u64) -> HttpResult {
+fn too_soon(admin: &Admin, route: &AdminRoute, counter: Counter, wait: Millis) -> HttpResult {
     admin.view.metrics.count(counter, 1);
-    let (name, seconds, ms) = (route.primary(), wait_ms.div_ceil(1000), admin.config.interval_ms);
+    let (name, seconds, ms) = (route.primary(), wait.0.div_ceil(1000), admin.config.interval_ms);
     let why = format!(
         "another {name} is running or has completed recently; try again in {seconds} s (admin.rateLimiterIntervalInMS={ms})"
     );
@@ -51,7 +52,7 @@ pub(super) async fn snapshot(HttpCall { admin, route, visitor, request }: HttpCa
     check_enabled(route, admin.config.snapshot, "snapshot").and_then(|()| check_last_zxid(admin, route))?;
     let permit = match admin.snapshots.permit(admin.view.clock.now()) {
         Ok(permit) => permit,
-        Err(wait_ms) => return too_soon(admin, route, Counter::snapshot_rate_limited_count, wait_ms),
+        Err(wait) => return too_soon(admin, route, Counter::snapshot_rate_limited_count, wait),
     };
     let is_streamed = parameter(&request, "streaming").is_none_or(|text| text.eq_ignore_ascii_case("true"));
     let backups = Arc::clone(&admin.backups);
@@ -79,7 +80,7 @@ pub(super) async fn restore(HttpCall { admin, route, visitor, request }: HttpCal
     check_enabled(route, admin.config.restore, "restore").and_then(|()| check_last_zxid(admin, route))?;
     let permit = match admin.restores.permit(admin.view.clock.now()) {
         Ok(permit) => permit,
-        Err(wait_ms) => return too_soon(admin, route, Counter::restore_rate_limited_count, wait_ms),
+        Err(wait) => return too_soon(admin, route, Counter::restore_rate_limited_count, wait),
     };
     tracing::info!(from = %visitor.from, "received a snapshot restore request, which will replace the database");
     let (reader, pieces, is_whole) = RequestBodyReader::new();

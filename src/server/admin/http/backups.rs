@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
 use crate::disk::BackgroundSpeed;
-use crate::wire::ids::{Now, Zxid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::Zxid;
 
 use super::content::FilePart;
 
@@ -130,32 +131,32 @@ pub trait BackupService: Send + Sync {
 /// Allows one successful request in each interval, and one request at a time. The first interval begins with the server.
 #[derive(Debug)]
 pub(super) struct RateLimiter {
-    interval_ms: u64,
+    interval: Millis,
     state: Mutex<RateLimiterState>,
 }
 
 #[derive(Debug)]
 struct RateLimiterState {
-    began_ms: u64,
+    began_at: Instant,
     is_used_up: bool,
     is_under_way: bool,
 }
 
 impl RateLimiter {
-    pub(super) fn new(interval_ms: u64, now: Now) -> Arc<Self> {
-        let state = RateLimiterState { began_ms: now.steady_ms, is_used_up: false, is_under_way: false };
-        Arc::new(Self { interval_ms, state: Mutex::new(state) })
+    pub(super) fn new(interval: Millis, now: Now) -> Arc<Self> {
+        let state = RateLimiterState { began_at: now.instant, is_used_up: false, is_under_way: false };
+        Arc::new(Self { interval, state: Mutex::new(state) })
     }
 
-    /// Permits a request, or returns in how many ms the next one is allowed.
-    pub(super) fn permit(self: &Arc<Self>, now: Now) -> Result<RatePermit, u64> {
+    /// Permits a request, or returns how long it is until the next one is allowed.
+    pub(super) fn permit(self: &Arc<Self>, now: Now) -> Result<RatePermit, Millis> {
         let mut state = self.state.lock();
-        let until_ms = state.began_ms.saturating_add(self.interval_ms);
-        if now.steady_ms > until_ms {
-            (state.began_ms, state.is_used_up) = (now.steady_ms, false);
+        let until = state.began_at + self.interval;
+        if now.instant > until {
+            (state.began_at, state.is_used_up) = (now.instant, false);
         }
         if state.is_used_up || state.is_under_way {
-            return Err(until_ms.saturating_sub(now.steady_ms) + 1);
+            return Err(until.since(now.instant) + Millis(1));
         }
         state.is_under_way = true;
         Ok(RatePermit { limiter: Arc::clone(self), succeeded: false })
@@ -227,20 +228,21 @@ impl Read for RequestBodyReader {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::time::WallTime;
 
     #[test]
     fn one_successful_request_is_allowed_in_each_interval() {
-        let at = |steady_ms| Now { steady_ms, wall_ms: 0 };
-        let limiter = RateLimiter::new(300, at(1000));
+        let at = |millis| Now { instant: Instant::from_millis(millis), wall: WallTime::UNIX_EPOCH };
+        let limiter = RateLimiter::new(Millis(300), at(1000));
         let run = |ms| limiter.permit(at(ms)).map(|permit| drop(permit.run(|| Ok(()))));
         let allowed = [1000, 1001, 1300, 1301, 1500, 1601, 1602].map(|ms| run(ms).is_ok());
         assert_eq!(allowed, [true, false, false, true, false, false, true]);
-        assert_eq!(run(1802), Err(101));
+        assert_eq!(run(1802), Err(Millis(101)));
     }
 
     #[test]
     fn a_failed_request_does_not_use_up_the_interval() {
-        let limiter = RateLimiter::new(300, Now::default());
+        let limiter = RateLimiter::new(Millis(300), Now::default());
         for _ in 0..3 {
             let failed = limiter.permit(Now::default()).expect("nothing has succeeded");
             assert!(limiter.permit(Now::default()).is_err(), "one at a time");

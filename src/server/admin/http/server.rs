@@ -31,6 +31,7 @@ use crate::config::{AdminConfig, ConsoleAccess, HostPort};
 use crate::metrics::Counter;
 use crate::replication::peer::Mode;
 use crate::security::{Stream, Tls, TlsMode};
+use crate::time::Millis;
 
 /// The admin server with its open port.
 pub struct AdminServer {
@@ -102,8 +103,8 @@ impl AdminServer {
         let now = view.clock.now();
         let url = config.command_url.clone();
         // As in Apache, the interval is in microseconds for snapshots, and in milliseconds for restores.
-        let snapshots = RateLimiter::new(config.interval_ms / 1000, now);
-        let restores = RateLimiter::new(config.interval_ms, now);
+        let snapshots = RateLimiter::new(Millis(config.interval_ms / 1000), now);
+        let restores = RateLimiter::new(Millis(config.interval_ms), now);
         let console = Console::default();
         // Setting `admin` cannot fail: only this method sets it, and it consumes `self`.
         let _set = handler.admin.set(Admin {

@@ -20,6 +20,7 @@ use crate::operations::purge::{LastAttempt, PurgeSteps, is_committed, old_files}
 use crate::server::node::event_loop::EventLoopHandle;
 use crate::server::node::settings::ServerSettings;
 use crate::server::node::snapshot_writer::SnapshotTask;
+use crate::time::{self, Millis};
 use crate::wire::ids::Zxid;
 
 /// What a snapshot has for each session: its id and its timeout.
@@ -90,12 +91,13 @@ impl SpaceKeeper {
         }
     }
 
-    fn now_ms(&self) -> u64 {
-        self.began.elapsed().as_millis() as u64
+    /// The time for this thread's own steps. It counts from the thread's start, not from the origin of the server's clock.
+    fn now(&self) -> time::Instant {
+        time::Instant::ORIGIN + Millis::from_duration(self.began.elapsed())
     }
 
     fn purge_if_due(&mut self) {
-        if self.purge_interval.is_some_and(|interval| self.steps.is_due(self.now_ms(), interval.as_millis() as u64)) {
+        if self.purge_interval.is_some_and(|interval| self.steps.is_due(self.now(), Millis::from_duration(interval))) {
             self.purge();
         }
     }
@@ -119,7 +121,7 @@ impl SpaceKeeper {
         // This comes before all that takes time: a log with a backlog takes any free space at once.
         self.grow_reserve(&usage, &facts, false);
         let newest = usage.files.snapshots.last().map(|file| file.zxid);
-        if facts.keep.is_some() && facts.is_tight() && self.steps.is_due_early(self.now_ms(), &usage.files) {
+        if facts.keep.is_some() && facts.is_tight() && self.steps.is_due_early(self.now(), &usage.files) {
             self.purge();
             return Ok(Duration::ZERO);
         }
@@ -197,7 +199,7 @@ impl SpaceKeeper {
 
     /// Goes one step below `autopurge.snapRetainCount`. Returns whether the files have changed.
     fn give_up_oldest(&mut self, usage: &DiskUsage, known: (Zxid, Zxid)) -> bool {
-        let Some(old) = self.steps.give_up(self.now_ms(), &*self.disk, &usage.files, known) else { return false };
+        let Some(old) = self.steps.give_up(self.now(), &*self.disk, &usage.files, known) else { return false };
         // If a snapshot has been finished or removed meanwhile, the usual purge may be enough.
         if self.measure().is_ok_and(|(now, _)| now.files.snapshots != usage.files.snapshots) {
             return true;
@@ -224,10 +226,10 @@ impl SpaceKeeper {
 
     /// Begins a snapshot if the database has changed since the newest one, so that the logs can be purged.
     fn begin_snapshot(&mut self, newest: Option<Zxid>) -> Result<(), ServerStopped> {
-        if !self.urgent_snapshot.is_recent(&newest, self.now_ms()) {
+        if !self.urgent_snapshot.is_recent(&newest, self.now()) {
             let after = newest.unwrap_or(Zxid::ZERO);
             if self.event_loop.inspect_files(move |peer| peer.snapshot_for_space(after)).ok_or(ServerStopped)? {
-                self.urgent_snapshot.note(newest, self.now_ms());
+                self.urgent_snapshot.note(newest, self.now());
             }
         }
         Ok(())

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 
 use super::SaslError;
+use crate::time::WallTime;
 use crate::wire::kerberos::{
     Acceptor, Initiator, Principal, Proof, Protection, ReplayCache, SecurityContext, ServiceTicket,
 };
@@ -91,14 +92,14 @@ impl GssapiExchange {
         &mut self,
         service: &TicketAcceptor,
         token: &[u8],
-        wall_ms: i64,
+        wall: WallTime,
         seed: impl FnOnce() -> [u8; 32],
     ) -> Result<GssapiStep, SaslError> {
         match std::mem::replace(self, Self::Over) {
             Self::Initial if token.is_empty() => Err(SaslError::NoTicket),
             Self::Initial => {
                 let acceptor = service.acceptor.read().clone();
-                let accepted = acceptor.accept(token, wall_ms, seed(), &service.replays)?;
+                let accepted = acceptor.accept(token, wall, seed(), &service.replays)?;
                 let login = Box::new(AcceptedClient { client: accepted.client, context: accepted.context });
                 match accepted.reply {
                     Some(proof) => {
@@ -144,9 +145,9 @@ impl TicketLogin {
     ///
     /// # Errors
     /// See [`SaslError`].
-    pub fn start(ticket: &ServiceTicket, wall_ms: i64, seed: [u8; 32]) -> Result<(Vec<u8>, Self), SaslError> {
+    pub fn start(ticket: &ServiceTicket, wall: WallTime, seed: [u8; 32]) -> Result<(Vec<u8>, Self), SaslError> {
         // The server's offer is signed with a key from the ticket, so it also authenticates the server.
-        let (token, initiator) = Initiator::start(ticket, wall_ms, seed, Proof::Client);
+        let (token, initiator) = Initiator::start(ticket, wall, seed, Proof::Client);
         Ok((token, Self { user: ticket.client.to_string(), context: initiator.finish(None)? }))
     }
 
@@ -166,7 +167,7 @@ impl TicketLogin {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::kerberos::tests::{NOW_MS, Service};
+    use crate::wire::kerberos::tests::{NOW, Service};
     use crate::wire::kerberos::{EncryptionType, KerberosError};
 
     /// A service, and how it checks tickets.
@@ -177,7 +178,7 @@ mod tests {
     }
 
     fn step(server: &mut GssapiExchange, acceptor: &TicketAcceptor, token: &[u8]) -> Result<Vec<u8>, SaslError> {
-        match server.step(acceptor, token, NOW_MS, || [2; 32])? {
+        match server.step(acceptor, token, NOW, || [2; 32])? {
             GssapiStep::Challenge(challenge) => Ok(challenge),
             GssapiStep::Done { client, acts_as } => Ok(format!("{client} as {acts_as}").into_bytes()),
         }
@@ -186,7 +187,7 @@ mod tests {
     #[test]
     fn a_ticket_is_accepted_once() {
         let (service, acceptor) = service();
-        let (token, login) = TicketLogin::start(&service.ticket("bob"), NOW_MS, [1; 32]).expect("a ticket");
+        let (token, login) = TicketLogin::start(&service.ticket("bob"), NOW, [1; 32]).expect("a ticket");
         let mut server = GssapiExchange::default();
         let offer = step(&mut server, &acceptor, &token).expect("an offer");
         assert_eq!(login.context.clone().unwrap(&offer), Ok(vec![1, 1, 0, 0]), "as Java offers it");
@@ -206,7 +207,7 @@ mod tests {
             (2, b"\x02\0\0\0", Err(SaslError::Wrong("security layer"))),
             (3, b"\x01\0\0", Err(SaslError::Syntax)),
         ] {
-            let (token, login) = Initiator::start(&service.ticket("bob"), NOW_MS, [seed; 32], Proof::Mutual);
+            let (token, login) = Initiator::start(&service.ticket("bob"), NOW, [seed; 32], Proof::Mutual);
             let mut server = GssapiExchange::default();
             let proof = step(&mut server, &acceptor, &token).expect("a proof");
             let mut context = login.finish(Some(&proof)).expect("the server knows the ticket's key");

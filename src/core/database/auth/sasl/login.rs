@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::gssapi::{self, TicketAcceptor};
 use super::{DigestExchange, NonceGenerator, SaslError, SaslService, SaslStep};
 use crate::config::UserPasswords;
+use crate::time::WallTime;
 use crate::wire::kerberos::Principal;
 
 /// How clients or other servers authenticate to this server.
@@ -29,7 +30,7 @@ pub enum SaslMechanism {
 #[derive(Clone, Copy, Debug)]
 pub struct LoginContext {
     /// Milliseconds since the Unix epoch.
-    pub wall_ms: i64,
+    pub wall: WallTime,
     /// The number of the login. No other login with the same [`SaslLogins`] has it.
     pub number: u64,
 }
@@ -76,7 +77,7 @@ impl SaslLogins {
         exchange: &mut LoginExchange,
         service: SaslService,
         token: &[u8],
-        LoginContext { wall_ms, number }: LoginContext,
+        LoginContext { wall, number }: LoginContext,
     ) -> Result<LoginStep, SaslError> {
         let nonces = &self.nonces;
         Ok(match &self.mechanism {
@@ -89,7 +90,7 @@ impl SaslLogins {
                 }
             }
             SaslMechanism::Gssapi(service) => {
-                match exchange.tickets.step(service, token, wall_ms, || nonces.seed(number))? {
+                match exchange.tickets.step(service, token, wall, || nonces.seed(number))? {
                     gssapi::GssapiStep::Challenge(challenge) => LoginStep::Challenge(challenge),
                     gssapi::GssapiStep::Done { client, acts_as } => {
                         LoginStep::Done { user: SaslUser::Principal(client), acts_as, token: None }

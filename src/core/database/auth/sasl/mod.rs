@@ -131,6 +131,7 @@ mod tests {
     use super::super::AuthConfig;
     use super::*;
     use crate::config::{SaslCredentials, Secret};
+    use crate::time::WallTime;
     use crate::wire::proto::{Acl, AclBytes, ErrorCode, Perms};
 
     fn config(sasl: ClientLoginConfig) -> AuthConfig {
@@ -147,7 +148,7 @@ mod tests {
     /// Logs in with this password. Returns the error, the identities, and whether the client accepts the server's last token.
     fn login(config: &AuthConfig, user: &str, password: &str) -> (ErrorCode, Vec<Identity>, bool) {
         let credentials = SaslCredentials { user: user.to_owned(), password: Secret(password.to_owned()) };
-        let (mut exchange, moment) = (LoginExchange::default(), LoginContext { wall_ms: 0, number: 7 });
+        let (mut exchange, moment) = (LoginExchange::default(), LoginContext { wall: WallTime::UNIX_EPOCH, number: 7 });
         let first = config.answer_sasl(&mut exchange, b"", moment);
         assert_eq!((first.error, first.identities), (ErrorCode::OK, Vec::new()));
         let cnonce = NonceGenerator::new([6; 32]).nonce(1);
@@ -183,7 +184,7 @@ mod tests {
         assert_eq!(login(&open, "bob", "secret2"), nobody(ErrorCode::OK));
         let required = AuthConfig { enforced_schemes: vec!["digest".into(), "sasl".into()], ..open };
         assert_eq!(login(&required, "bob", "secret2"), nobody(ErrorCode::SESSION_CLOSED_REQUIRE_AUTH));
-        let (mut exchange, moment) = (LoginExchange::default(), LoginContext { wall_ms: 0, number: 1 });
+        let (mut exchange, moment) = (LoginExchange::default(), LoginContext { wall: WallTime::UNIX_EPOCH, number: 1 });
         for token in [&b""[..], b"abc", b""] {
             let answer = AuthConfig::default().answer_sasl(&mut exchange, token, moment);
             assert_eq!((answer.token, answer.error), (None, ErrorCode::OK), "without users every token gets an answer");

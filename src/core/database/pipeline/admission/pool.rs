@@ -7,6 +7,7 @@ use std::task::Waker;
 use parking_lot::Mutex;
 
 use super::write_window::WriteWindow;
+use crate::time::{Instant, Millis};
 
 /// Serves connections in the order of their arrival.
 #[derive(Clone, Debug)]
@@ -82,8 +83,8 @@ impl Pool {
     }
 
     /// Tells the window how long a flush takes whatever its size.
-    pub(crate) fn set_flush_latency(&self, ms: u64) {
-        self.0.lock().window.iter_mut().for_each(|window| window.flush_ms = ms);
+    pub(crate) fn set_flush_latency(&self, latency: Millis) {
+        self.0.lock().window.iter_mut().for_each(|window| window.flush_latency = latency);
     }
 
     /// The amount that is granted.
@@ -125,11 +126,11 @@ impl PoolShare {
         state.grant();
     }
 
-    /// The writes of this share, which were passed on at `began_ms`, are answered.
-    pub(crate) fn answered(self, began_ms: u64, now_ms: u64) {
+    /// The writes of this share, which were passed on at `began_at`, are answered.
+    pub(crate) fn answered(self, began_at: Instant, now: Instant) {
         let PoolUse { size, used, window, .. } = &mut *self.pool.0.lock();
         if let Some(window) = window {
-            *size = window.next_size((*size, *used), self.amount, now_ms.saturating_sub(began_ms), now_ms);
+            *size = window.next_size((*size, *used), self.amount, now.since(began_at), now);
         }
     }
 }

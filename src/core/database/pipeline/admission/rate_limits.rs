@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use crate::config::{Config, LimitedClients, RateLimitRule};
 use crate::database::auth::{AuthConfig, Identity};
+use crate::time::{Instant, Millis};
 
 const SECOND_NS: u64 = 1_000_000_000;
 const MS_NS: u64 = 1_000_000;
@@ -38,22 +39,22 @@ impl RateLimits {
         self.rules.is_empty()
     }
 
-    /// Counts a request, with its size if it is a write. If it exceeds a rate, returns how long it has to wait, ms, and the name of
-    /// the rule. No request waits for longer than `wait_max_ms`, and no debt grows beyond that.
+    /// Counts a request, with its size if it is a write. If it exceeds a rate, returns how long it has to wait, and the name of
+    /// the rule. No request waits for longer than `wait_max`, and no debt grows beyond that.
     pub(crate) fn charge(
         &self,
         (auth, identities): (&AuthConfig, &[Identity]),
         write_bytes: Option<usize>,
-        (now_ms, wait_max_ms): (u64, u64),
-    ) -> Option<(u64, &str)> {
+        (now, wait_max): (Instant, Millis),
+    ) -> Option<(Millis, &str)> {
         let costs = [Some(1), write_bytes.map(|_| 1), write_bytes.map(|bytes| bytes as u64)];
         let waits = self.rules.iter().filter_map(|(name, rule, reports, buckets)| {
             let client = identities.iter().find_map(|identity| limited_as(rule, auth, identity))?;
             let rates = [rule.requests, rule.writes, rule.write_bytes];
             // What is not delayed runs up no debt, so the count ends as soon as the client slows down.
-            let times_ns = (now_ms * MS_NS, if *reports { MS_NS } else { wait_max_ms * MS_NS });
-            let wait_ms = buckets.lock().charge(client, rates, costs, times_ns) / MS_NS;
-            (wait_ms > 0).then_some((if *reports { 0 } else { wait_ms }, &**name))
+            let debt_max = if *reports { Millis(1) } else { wait_max };
+            let wait = buckets.lock().charge(client, rates, costs, now, debt_max);
+            (wait > Millis::ZERO).then_some((if *reports { Millis::ZERO } else { wait }, &**name))
         });
         waits.max()
     }
@@ -80,8 +81,12 @@ impl RateBuckets {
         client: &str,
         rates: [Option<u64>; 3],
         costs: [Option<u64>; 3],
-        (now_ns, wait_max_ns): (u64, u64),
-    ) -> u64 {
+        now: Instant,
+        wait_max: Millis,
+    ) -> Millis {
+        // At a high rate, a request costs far less than a millisecond.
+        let now_ns = now.as_millis() * MS_NS;
+        let wait_max_ns = wait_max.0 * MS_NS;
         if !self.full_at_ns.contains_key(client) {
             if self.full_at_ns.len() >= self.prune_at {
                 self.full_at_ns.retain(|_, full_at| full_at.iter().any(|at_ns| *at_ns > now_ns));
@@ -99,7 +104,7 @@ impl RateBuckets {
             *full_at = now_ns.max(*full_at).saturating_add(refill_ns).min(empty_at_ns + wait_max_ns);
             wait_ns = wait_ns.max(full_at.saturating_sub(empty_at_ns));
         }
-        wait_ns
+        Millis(wait_ns / MS_NS)
     }
 }
 
@@ -115,7 +120,7 @@ mod tests {
 
     fn wait_ms(limits: &RateLimits, address: &str, write_bytes: Option<usize>, now_ms: u64) -> u64 {
         let client = (&AuthConfig::default(), &[Identity::new("ip", address)][..]);
-        limits.charge(client, write_bytes, (now_ms, 3000)).map_or(0, |(wait_ms, _)| wait_ms)
+        limits.charge(client, write_bytes, (Instant::from_millis(now_ms), Millis(3000))).map_or(0, |(wait, _)| wait.0)
     }
 
     #[test]
@@ -134,7 +139,9 @@ mod tests {
         let confinement = Confinement::new(Config::parse_embedded(&rule).expect("a rule").applications);
         let (auth, limits) = (AuthConfig { confinement, ..AuthConfig::default() }, limits("requests=1 for digest:etl"));
         let waits = [b"etl:wrong", b"etl:wrong", b"etl:right", b"etl:right"].map(|login| {
-            limits.charge((&auth, &[Identity::new("digest", &digest_id(login))]), None, (0, 3000)).is_some()
+            limits
+                .charge((&auth, &[Identity::new("digest", &digest_id(login))]), None, (Instant::ORIGIN, Millis(3000)))
+                .is_some()
         });
         assert_eq!(waits, [false, false, false, true]);
     }

@@ -4,41 +4,55 @@
 //! it grows while writes take little longer than the fastest one has, and shrinks otherwise. A write also waits for the flush that
 //! is running. A smaller window would not shorten that wait, so it does not count as a queue.
 
-/// How much longer than the fastest write the others may take before the window shrinks, ms.
-const QUEUEING_MS_MAX: u64 = 10;
-/// A disk moves no bytes while it waits for a flush, so it needs a window whose bytes take this many times as long, up to a bound in ms.
+use crate::time::{Instant, Millis};
+
+/// How much longer than the fastest write the others may take before the window shrinks.
+const QUEUEING_MAX: Millis = Millis(10);
+/// A disk moves no bytes while it waits for a flush, so it needs a window whose bytes take this many times as long, up to [`TRANSFER_MAX`].
 const TRANSFER_FLUSHES: u64 = 4;
-const TRANSFER_MS_MAX: u64 = 40;
-/// After this time without a response the fastest write is forgotten, ms: the leader or its disk may be another one.
-const PAUSE_MS: u64 = 1000;
+const TRANSFER_MAX: Millis = Millis(40);
+/// After this time without a response the fastest write is forgotten: the leader or its disk may be another one.
+const PAUSE: Millis = Millis(1000);
 
 #[derive(Debug)]
 pub(super) struct WriteWindow {
     bytes_min: usize,
     bytes_max: usize,
-    fastest_ms: u64,
-    last_response_ms: u64,
-    /// The time that a flush of this server's log takes whatever its size, ms. It stands for the other members' too.
-    pub(super) flush_ms: u64,
+    fastest: Millis,
+    last_response_at: Instant,
+    /// The time that a flush of this server's log takes whatever its size. It stands for the other members' too.
+    pub(super) flush_latency: Millis,
 }
 
 impl WriteWindow {
     pub(super) fn new(bytes_min: usize, bytes_max: usize) -> Self {
-        Self { bytes_min, bytes_max: bytes_max.max(bytes_min), fastest_ms: u64::MAX, last_response_ms: 0, flush_ms: 0 }
+        Self {
+            bytes_min,
+            bytes_max: bytes_max.max(bytes_min),
+            fastest: Millis::MAX,
+            last_response_at: Instant::ORIGIN,
+            flush_latency: Millis::ZERO,
+        }
     }
 
-    /// The size of the window after writes of `bytes` were answered in `took_ms`.
-    pub(super) fn next_size(&mut self, (size, used): (usize, usize), bytes: usize, took_ms: u64, now_ms: u64) -> usize {
-        let was_paused = now_ms > std::mem::replace(&mut self.last_response_ms, now_ms) + PAUSE_MS;
-        self.fastest_ms = if was_paused { took_ms } else { took_ms.min(self.fastest_ms) };
-        let flush_ms = self.flush_ms;
-        let transfer_ms = (TRANSFER_FLUSHES * flush_ms).min(TRANSFER_MS_MAX).max(flush_ms / 2);
-        let tolerance_ms = (flush_ms + transfer_ms).max(QUEUEING_MS_MAX);
-        if took_ms > self.fastest_ms.max(flush_ms) + tolerance_ms {
+    /// The size of the window after writes of `bytes` were answered in `took`.
+    pub(super) fn next_size(
+        &mut self,
+        (size, used): (usize, usize),
+        bytes: usize,
+        took: Millis,
+        now: Instant,
+    ) -> usize {
+        let was_paused = now > std::mem::replace(&mut self.last_response_at, now) + PAUSE;
+        self.fastest = if was_paused { took } else { took.min(self.fastest) };
+        let flush = self.flush_latency;
+        let transfer = (TRANSFER_FLUSHES * flush).min(TRANSFER_MAX).max(flush / 2);
+        let tolerance = (flush + transfer).max(QUEUEING_MAX);
+        if took > self.fastest.max(flush) + tolerance {
             size.saturating_sub(bytes / 2).max(self.bytes_min)
         } else if used > size / 2 {
             // Each round takes a flush or two, so a slow disk must need few of them.
-            (size + if flush_ms > QUEUEING_MS_MAX { bytes } else { bytes / 2 }).min(self.bytes_max)
+            (size + if flush > QUEUEING_MAX { bytes } else { bytes / 2 }).min(self.bytes_max)
         } else {
             size
         }
@@ -53,16 +67,27 @@ mod tests {
     fn settled(round_trip_ms: usize, bytes_per_ms: usize) -> usize {
         let mut window = WriteWindow::new(1280 << 10, 64 << 20);
         (0..1000).fold(window.bytes_min, |size, _| {
-            window.next_size((size, size), 512 << 10, round_trip_ms.max(size / bytes_per_ms) as u64, 0)
+            window.next_size(
+                (size, size),
+                512 << 10,
+                Millis(round_trip_ms.max(size / bytes_per_ms) as u64),
+                Instant::ORIGIN,
+            )
         })
     }
 
     /// The same for a disk with this latency. A write waits for the running flush and for its own.
     fn settled_on_disk(flush_ms: usize, bytes_per_ms: usize) -> usize {
-        let mut window = WriteWindow { flush_ms: flush_ms as u64, ..WriteWindow::new(1280 << 10, 64 << 20) };
-        window.next_size((0, 0), 0, flush_ms as u64, 0);
+        let mut window =
+            WriteWindow { flush_latency: Millis(flush_ms as u64), ..WriteWindow::new(1280 << 10, 64 << 20) };
+        window.next_size((0, 0), 0, Millis(flush_ms as u64), Instant::ORIGIN);
         (0..1000).fold(window.bytes_min, |size, _| {
-            window.next_size((size, size), 128 << 10, (2 * flush_ms + size / bytes_per_ms) as u64, 0)
+            window.next_size(
+                (size, size),
+                128 << 10,
+                Millis((2 * flush_ms + size / bytes_per_ms) as u64),
+                Instant::ORIGIN,
+            )
         })
     }
 
@@ -74,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_covers_a_round_trip_and_little_more() {
+    fn the_window_covers_a_round_trip_ms_and_little_more() {
         assert!((10_000_000..12_000_000).contains(&settled(100, 100_000)), "{}", settled(100, 100_000));
         assert!(settled(1, 100_000) < 3_000_000, "{}", settled(1, 100_000));
         assert_eq!(settled(1000, 1 << 20), 64 << 20, "memory is the limit");

@@ -6,6 +6,7 @@ use crate::database::auth::sasl::LoginContext;
 use crate::database::auth::{Identities, Identity, IntendedEnsemble, KEY};
 use crate::database::pipeline::early_refusal::log_too_large;
 use crate::database::pipeline::{Database, login_failed};
+use crate::time::{Instant, WallTime};
 use crate::wire::ids::Zxid;
 use crate::wire::jute::JuteWrite;
 use crate::wire::proto::{Auth, ErrorCode, OpCode, ReplyHeader, RequestHeader};
@@ -32,19 +33,19 @@ impl ConnectionState {
     }
 }
 
-/// Handles an `auth` or `sasl` request. `wall_ms` is the time, ms since the Unix epoch.
+/// Handles an `auth` or `sasl` request.
 pub(super) fn authenticate(
     database: &Database,
     connection: &ClientConnection,
     state: &mut ConnectionState,
     header: RequestHeader,
     body: &[u8],
-    wall_ms: i64,
+    wall: WallTime,
 ) {
     let (xid, op) = (header.xid, header.op);
     if op == OpCode::SASL {
         match crate::wire::jute::buffer(body) {
-            Ok((_, Some(token))) => answer_sasl(database, connection, state, xid, token, wall_ms),
+            Ok((_, Some(token))) => answer_sasl(database, connection, state, xid, token, wall),
             Ok((_, None)) | Err(_) => drop(state.cut()),
         }
         return;
@@ -58,7 +59,13 @@ pub(super) fn authenticate(
         if meant == IntendedEnsemble::Another {
             state.cut();
         } else {
-            state.push_reply(&connection.statistics, None, (op, 0, 0), connection_reply(xid, ErrorCode::OK), |_| ());
+            state.push_reply(
+                &connection.statistics,
+                None,
+                (op, Instant::ORIGIN, Instant::ORIGIN),
+                connection_reply(xid, ErrorCode::OK),
+                |_| (),
+            );
         }
         return;
     }
@@ -67,12 +74,18 @@ pub(super) fn authenticate(
         _ => database.auth().authenticate(&auth, connection.ip, &state.identities),
     };
     if proven.is_some_and(|new| state.prove(database, new)) {
-        state.push_reply(&connection.statistics, None, (op, 0, 0), connection_reply(xid, ErrorCode::OK), |_| ());
+        state.push_reply(
+            &connection.statistics,
+            None,
+            (op, Instant::ORIGIN, Instant::ORIGIN),
+            connection_reply(xid, ErrorCode::OK),
+            |_| (),
+        );
     } else {
         state.push_reply(
             &connection.statistics,
             None,
-            (op, 0, 0),
+            (op, Instant::ORIGIN, Instant::ORIGIN),
             connection_reply(xid, ErrorCode::AUTH_FAILED),
             |_| (),
         );
@@ -87,10 +100,10 @@ fn answer_sasl(
     state: &mut ConnectionState,
     xid: i32,
     token: &[u8],
-    wall_ms: i64,
+    wall: WallTime,
 ) {
     // A connection has one login, so its number serves as the number of the login.
-    let moment = LoginContext { wall_ms, number: connection.id.0 };
+    let moment = LoginContext { wall, number: connection.id.0 };
     let exchange = state.queue.get_or_insert_default().sasl.get_or_insert_default();
     let answer = database.auth().answer_sasl(exchange, token, moment);
     if let Some(reason) = answer.failure {
@@ -98,7 +111,7 @@ fn answer_sasl(
     }
     let fits = state.prove(database, answer.identities);
     let error = if fits { answer.error } else { ErrorCode::AUTH_FAILED };
-    let (moment, reply) = ((OpCode::SASL, 0, 0), connection_reply(xid, error));
+    let (moment, reply) = ((OpCode::SASL, Instant::ORIGIN, Instant::ORIGIN), connection_reply(xid, error));
     state.push_reply(&connection.statistics, None, moment, reply, |out| out.buffer(answer.token.as_deref()));
     if error != ErrorCode::OK {
         state.close();

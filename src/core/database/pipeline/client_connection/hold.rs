@@ -8,6 +8,7 @@ use std::task::Waker;
 use super::{ClientConnection, ConnectionPhase, ConnectionState, answer_waiting};
 use crate::database::pipeline::Database;
 use crate::database::session::Heartbeat;
+use crate::time::Instant;
 
 /// How far a connection is with its claim (rule C2 of docs/replication.md).
 #[repr(u8)]
@@ -40,10 +41,10 @@ impl ConnectionState {
         self.heartbeat.as_ref()
     }
 
-    /// When the session's lease ends, monotonic clock, ms.
+    /// When the session's lease ends; `None` if it needs none.
     #[must_use]
-    pub fn lease_end_ms(&self, confirmed_ms: u64) -> u64 {
-        self.heartbeat.as_ref().map_or(u64::MAX, |heartbeat| heartbeat.lease_end_ms(confirmed_ms, self.timeout_ms))
+    pub fn lease_end(&self, confirmed_at: Instant) -> Option<Instant> {
+        self.heartbeat.as_ref()?.lease_end(confirmed_at, self.timeout)
     }
 }
 
@@ -96,11 +97,11 @@ impl ClientConnection {
     }
 
     /// Sends what was withheld, and answers the reads that have waited for nothing else.
-    pub fn release(self: &Arc<Self>, database: &Database, now_ms: u64, wake: &mut Vec<Waker>) {
+    pub fn release(self: &Arc<Self>, database: &Database, now: Instant, wake: &mut Vec<Waker>) {
         let mut state = self.lock();
         let ConnectionPhase::Held { closes } = state.phase else { return };
         state.phase = if closes { ConnectionPhase::Closing } else { ConnectionPhase::Open };
-        let _reads = answer_waiting(database, self, &mut state, now_ms, None);
+        let _reads = answer_waiting(database, self, &mut state, now, None);
         state.queue.take_if(|queue| queue.is_unused());
         self.has_more_output(state, wake);
     }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use super::ClientConnection;
 use crate::database::pipeline::ConnectionStatistics;
 use crate::database::watch::WatcherId;
+use crate::time::{SessionTimeout, WallTime};
 use crate::wire::ids::SessionId;
 
 /// What admin commands show of a connection.
@@ -14,12 +15,12 @@ pub struct ConnectionInfo {
     pub address: SocketAddr,
     /// Whether it is a TLS connection.
     pub secure: bool,
-    /// When it was accepted, ms since the Unix epoch.
-    pub established_ms: i64,
+    /// When it was accepted.
+    pub established_at: WallTime,
     /// The session, if there is one.
     pub session: Option<SessionId>,
-    /// The session's timeout, ms.
-    pub timeout_ms: i32,
+    /// The session's timeout.
+    pub timeout: SessionTimeout,
     /// How many requests are not answered yet.
     pub queued: usize,
     /// Its number in the watch tables, if it has set a watch.
@@ -36,9 +37,9 @@ impl ClientConnection {
         ConnectionInfo {
             address: self.address(),
             secure: state.secure,
-            established_ms: self.established_ms,
+            established_at: self.established_at,
             session: (state.session != SessionId::NONE).then_some(state.session),
-            timeout_ms: state.timeout_ms,
+            timeout: state.timeout,
             queued: state.waiting(),
             watcher: state.watcher,
             statistics: state.statistics,

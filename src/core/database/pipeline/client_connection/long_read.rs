@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{ClientConnection, ConnectionState, QueuedRequest, ReadRequest, WaitingRead, answer_waiting};
 use crate::database::pipeline::read::{EncodedResults, IfLong, SLICE_BYTES, unshared_response_bytes};
 use crate::database::pipeline::{Database, UnreadResponses};
+use crate::time::Instant;
 use crate::wire::proto::OpCode;
 
 /// The progress of a deferred read.
@@ -18,14 +19,14 @@ impl LongRead {
         database: &Database,
         connection: &Arc<ClientConnection>,
         state: &mut ConnectionState,
-        now_ms: u64,
+        now: Instant,
     ) -> bool {
         let Some(read) = state.deferred_read() else { return true };
         let (header, body, identities) = (read.header, read.body.clone(), Arc::clone(&read.identities));
-        let request = ReadRequest { header, body: &body, identities: &identities, received_ms: now_ms, refusal: None };
+        let request = ReadRequest { header, body: &body, identities: &identities, received_at: now, refusal: None };
         let is_done = self.0.encode_slice(database, connection, state, &request);
         if is_done {
-            let _reads = answer_waiting(database, connection, state, now_ms, Some(IfLong::Finish(&mut self.0)));
+            let _reads = answer_waiting(database, connection, state, now, Some(IfLong::Finish(&mut self.0)));
         }
         is_done
     }
@@ -35,9 +36,9 @@ impl LongRead {
         database: &Database,
         connection: &Arc<ClientConnection>,
         state: &mut ConnectionState,
-        now_ms: u64,
+        now: Instant,
     ) {
-        let _reads = answer_waiting(database, connection, state, now_ms, Some(IfLong::Skip));
+        let _reads = answer_waiting(database, connection, state, now, Some(IfLong::Skip));
     }
 }
 

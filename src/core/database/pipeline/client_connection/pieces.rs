@@ -9,6 +9,7 @@ use super::ConnectionState;
 use crate::database::pipeline::ServerStatistics;
 use crate::database::pipeline::shared_output::SharedBytes;
 use crate::metrics::AdvancedSummary;
+use crate::time::Instant;
 use crate::wire::proto::{OpCode, ReplyHeader, start_reply};
 
 /// How much of the pieces [`ConnectionState::take_out`] returns at once, bytes.
@@ -185,7 +186,7 @@ impl ConnectionState {
     pub(in crate::database::pipeline) fn push_reply_in_pieces(
         &mut self,
         server: &ServerStatistics,
-        (op, received_ms, now_ms): (OpCode, u64, u64),
+        (op, received_at, now): (OpCode, Instant, Instant),
         header: ReplyHeader,
         record: Vec<OutputPiece>,
     ) {
@@ -194,9 +195,9 @@ impl ConnectionState {
         self.out[frame..frame + 4].copy_from_slice(&(length as u32).to_be_bytes());
         let pieces = self.all_in_pieces();
         record.into_iter().for_each(|piece| pieces.push(piece));
-        let latency_ms = now_ms.saturating_sub(received_ms);
-        server.count_reply(length, Some(AdvancedSummary::readlatency), latency_ms);
-        self.statistics.count_reply(op, header.xid, header.zxid.0, now_ms, latency_ms);
+        let latency = now.since(received_at);
+        server.count_reply(length, Some(AdvancedSummary::readlatency), latency);
+        self.statistics.count_reply(op, header.xid, header.zxid.0, now, latency);
     }
 }
 

@@ -14,6 +14,7 @@ use crate::database::pipeline::audit::AuditRecord;
 use crate::database::pipeline::early_refusal::RefusalReason;
 use crate::database::pipeline::read::expected_response_bytes;
 use crate::database::pipeline::{Database, ServerStatistics};
+use crate::time::Instant;
 use crate::wire::proto::{OpCode, RequestHeader};
 
 /// The size of the response is looked up for one in this many waiting reads, and is taken to hold for the others.
@@ -22,8 +23,8 @@ const SAMPLED_READS: usize = 8;
 /// What a write holds until it is answered, or its connection closes.
 #[derive(Debug, Default)]
 pub(in crate::database::pipeline) struct WritePermit {
-    /// A part of the write window, and when that began, ms.
-    pub(in crate::database::pipeline) turn: Option<(PoolShare, u64)>,
+    /// A part of the write window, and when that began.
+    pub(in crate::database::pipeline) turn: Option<(PoolShare, Instant)>,
     /// A place among the outstanding requests.
     pub(in crate::database::pipeline) slot: Option<PoolShare>,
 }
@@ -62,7 +63,7 @@ pub(super) struct WaitingRead {
     pub(super) header: RequestHeader,
     pub(super) body: Bytes,
     pub(super) identities: Identities,
-    pub(super) received_ms: u64,
+    pub(super) received_at: Instant,
     pub(super) refusal: Option<RefusalReason>,
     /// Its part of [`RequestQueue::expected_bytes`].
     pub(super) expected_bytes: usize,
@@ -124,11 +125,11 @@ impl RequestQueue {
 
     /// Removes the next request if it is a write.
     #[inline]
-    pub(super) fn pop_write(&mut self, now_ms: u64) -> bool {
+    pub(super) fn pop_write(&mut self, now: Instant) -> bool {
         let next = self.waiting.pop_front_if(|next| matches!(next, QueuedRequest::Write { .. }));
         let Some(QueuedRequest::Write { bytes, permit, .. }) = next else { return false };
-        if let Some((turn, began_ms)) = permit.and_then(|permit| permit.turn) {
-            turn.answered(began_ms, now_ms);
+        if let Some((turn, began_at)) = permit.and_then(|permit| permit.turn) {
+            turn.answered(began_at, now);
         }
         self.waiting_bytes -= bytes;
         true

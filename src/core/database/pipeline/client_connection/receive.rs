@@ -18,17 +18,18 @@ use crate::database::pipeline::read::{self, IfLong, SLICE_BYTES};
 use crate::database::pipeline::read_tally::ReadTally;
 use crate::database::pipeline::{Database, path_of_request};
 use crate::metrics::ClientLimit;
+use crate::time::{Instant, Millis, WallTime};
 use crate::wire::proto::{ErrorCode, OpCode, OpKind, RequestHeader};
 
 /// When a frame came in.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameArrival {
-    /// When the frame is handled, monotonic clock, ms.
-    pub now_ms: u64,
-    /// The same time, ms since the Unix epoch. Kerberos tickets are validated against it.
-    pub wall_ms: i64,
-    /// How long the frame waited because too many requests were in flight, ms.
-    pub waited_ms: u64,
+    /// When the frame is handled.
+    pub now: Instant,
+    /// The same time on the wall clock. Kerberos tickets are validated against it.
+    pub wall: WallTime,
+    /// How long the frame waited because too many requests were in flight.
+    pub waited: Millis,
     /// False for a frame that was delayed: its arrival has renewed the session.
     pub renews_session: bool,
 }
@@ -36,8 +37,13 @@ pub struct FrameArrival {
 impl FrameArrival {
     /// A frame that did not wait, while both clocks show the same time.
     #[must_use]
-    pub const fn at(now_ms: u64) -> Self {
-        Self { now_ms, wall_ms: now_ms.cast_signed(), waited_ms: 0, renews_session: true }
+    pub const fn at(now: Instant) -> Self {
+        Self {
+            now,
+            wall: WallTime::from_unix_millis(now.as_millis().cast_signed()),
+            waited: Millis::ZERO,
+            renews_session: true,
+        }
     }
 }
 
@@ -104,10 +110,10 @@ pub(crate) fn keep_alive(
     database: &Database,
     connection: &ClientConnection,
     state: &mut ConnectionState,
-    now_ms: u64,
+    now: Instant,
 ) -> bool {
     if let Some(heartbeat) = &state.heartbeat
-        && !heartbeat.renew(now_ms, database.confirmed_ms(), state.timeout_ms)
+        && !heartbeat.renew(now, database.confirmed_at(), state.timeout)
         && !state.is_held()
     {
         end_of_lease(connection, state);
@@ -125,7 +131,7 @@ pub(crate) fn receive_in(
     frame: &[u8],
     (arrival, refusal): (FrameArrival, Option<RefusalReason>),
 ) -> Option<WriteRequest> {
-    let (connection, now_ms) = (turn.connection, arrival.now_ms);
+    let (connection, now) = (turn.connection, arrival.now);
     if !state.is_open() {
         return None;
     }
@@ -139,30 +145,30 @@ pub(crate) fn receive_in(
         return None;
     };
     if is_sampled(state.statistics.received) {
-        connection.statistics.activity.count(header.op, body, now_ms);
+        connection.statistics.activity.count(header.op, body, now);
     }
     if header.op.kind() == OpKind::Connection {
         let known = state.identities.len();
-        authentication::authenticate(database, connection, state, header, body, arrival.wall_ms);
+        authentication::authenticate(database, connection, state, header, body, arrival.wall);
         logged_in(connection.address(), database.auth(), state.identities.get(known..).unwrap_or_default());
         return None;
     }
     if !database.auth().admits(&state.identities) {
         let reply = authentication::connection_reply(header.xid, ErrorCode::SESSION_CLOSED_REQUIRE_AUTH);
-        state.push_reply(&connection.statistics, None, (header.op, now_ms, now_ms), reply, |_| ());
+        state.push_reply(&connection.statistics, None, (header.op, now, now), reply, |_| ());
         state.close();
         return None;
     }
     let has_lease = if arrival.renews_session {
-        keep_alive(database, connection, state, now_ms)
+        keep_alive(database, connection, state, now)
     } else {
-        check_lease(database, connection, state, now_ms)
+        check_lease(database, connection, state, now)
     };
     if !has_lease {
         return None;
     }
-    let received_ms = now_ms.saturating_sub(arrival.waited_ms);
-    let refusal = refusal.or_else(|| refuse_early(database, &state.identities, (header.op, body), arrival.waited_ms));
+    let received_at = now - arrival.waited;
+    let refusal = refusal.or_else(|| refuse_early(database, &state.identities, (header.op, body), arrival.waited));
     if refusal == Some(RefusalReason::Throttled) {
         connection.statistics.throttled_ops.fetch_add(1, Relaxed);
     }
@@ -185,7 +191,7 @@ pub(crate) fn receive_in(
         }
         // A read that was deferred must not see this write.
         if state.has_long_read() {
-            let _reads = answer_waiting(database, connection, state, now_ms, None);
+            let _reads = answer_waiting(database, connection, state, now, None);
         }
         connection.statistics.outstanding.fetch_add(1, Relaxed);
         return Some(WriteRequest {
@@ -195,25 +201,25 @@ pub(crate) fn receive_in(
             op: header.op,
             body: Bytes::copy_from_slice(body),
             identities,
-            received_ms,
+            received_at,
         });
     }
     turn.identities.take_if(|known| !Arc::ptr_eq(known, &state.identities));
     let identities = &*turn.identities.get_or_insert_with(|| Arc::clone(&state.identities));
     // A ping overtakes a deferred read, but not a write: a client has to leave a server whose writes are stuck.
     let waits = state.is_held() || state.waiting() > 0 && !(header.op == OpCode::PING && state.has_long_read());
-    let request = ReadRequest { header, body, identities, received_ms, refusal };
+    let request = ReadRequest { header, body, identities, received_at, refusal };
     let expected = if waits {
         // A read can be deferred only if nothing follows it.
         let least = if read::restores_much(database, state, &request) { SLICE_BYTES } else { 0 };
         state.queue.get_or_insert_default().expect(database, header.op, body).max(least)
-    } else if read::answer(database, connection, state, &request, (now_ms, &mut turn.reads), IfLong::Defer) {
+    } else if read::answer(database, connection, state, &request, (now, &mut turn.reads), IfLong::Defer) {
         return None;
     } else {
         SLICE_BYTES
     };
     let (body, identities) = (Bytes::copy_from_slice(body), Arc::clone(identities));
-    let read = WaitingRead { header, body, identities, received_ms, refusal, expected_bytes: 0, _size: size };
+    let read = WaitingRead { header, body, identities, received_at, refusal, expected_bytes: 0, _size: size };
     state.queue.get_or_insert_default().push_read(Box::new(read), expected);
     None
 }

@@ -5,17 +5,18 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut, BytesMut};
 
-use super::waiting::{UnreadPing, timeout_part};
+use super::waiting::UnreadPing;
 use super::{Intake, IntakeContext, IntakeTurn, WaitReason, frame_length};
 use crate::database::pipeline::admission::PoolShare;
 use crate::database::pipeline::{ConnectionState, FrameArrival};
+use crate::time::{Instant, Millis, earliest};
 
 /// A ping: length, xid and op code.
 const PING: [u8; 12] = [0, 0, 0, 8, 255, 255, 255, 254, 0, 0, 0, 11];
 /// The rest of a longer backlog stays in the socket.
 const BYTES_MAX: usize = 64 << 20;
-/// During a shorter wait the socket is not read, so that TCP slows a flood down, ms.
-const SHORT_WAIT_MS: u64 = 200;
+/// During a shorter wait the socket is not read, so that TCP slows a flood down.
+const SHORT_WAIT: Millis = Millis(200);
 
 /// The bytes that follow those in a connection's input, without the pings.
 #[derive(Debug, Default)]
@@ -31,20 +32,20 @@ pub(super) struct RequestBacklog {
     memory: Option<PoolShare>,
     /// Whether the client has closed its side of the connection.
     pub(super) has_ended: bool,
-    /// When the backlog began, ms.
-    pub(super) since_ms: u64,
-    /// When bytes have last arrived, or could not for lack of room, ms.
-    pub(super) heard_ms: u64,
+    /// When the backlog began.
+    pub(super) since: Instant,
+    /// When bytes have last arrived, or could not for lack of room.
+    pub(super) heard_at: Instant,
     /// Whether the requests have since waited for the client to read its responses.
     has_waited_for_client: bool,
 }
 
 impl RequestBacklog {
     /// Takes the bytes of `input`, perhaps except for its first frame. The next `skip` bytes belong to a frame that is discarded.
-    fn begin(input: &mut BytesMut, skip: usize, leaves_first: bool, now_ms: u64) -> Self {
+    fn begin(input: &mut BytesMut, skip: usize, leaves_first: bool, now: Instant) -> Self {
         let first = frame_length(input).filter(|_| leaves_first).map_or(skip, frame_bytes);
         let kept = first.min(input.len());
-        let mut backlog = Self { frame_rest: first - kept, since_ms: now_ms, heard_ms: now_ms, ..Self::default() };
+        let mut backlog = Self { frame_rest: first - kept, since: now, heard_at: now, ..Self::default() };
         backlog.add(&input[kept..]);
         input.truncate(kept);
         backlog
@@ -84,8 +85,8 @@ impl RequestBacklog {
     /// Whether the backlog has outlasted its release. Its requests renewed the session when they arrived, and now do so again: the
     /// server is slow, and a client without pings would expire for that. A wait for the client itself is no such reason: the kernel
     /// of a frozen process still takes output for a long time.
-    pub(super) fn is_overdue(&self, state: &ConnectionState, now_ms: u64) -> bool {
-        !self.has_ended && !self.has_waited_for_client && now_ms >= self.heard_ms + timeout_part(state, 5) * 3
+    pub(super) fn is_overdue(&self, state: &ConnectionState, now: Instant) -> bool {
+        !self.has_ended && !self.has_waited_for_client && now >= self.heard_at + state.timeout().duration() / 5 * 3
     }
 }
 
@@ -118,22 +119,22 @@ impl Intake {
 impl IntakeTurn<'_> {
     /// The connection cannot handle its next request. Unless that ends soon, it reads on. Returns how many bytes it can take.
     #[cold]
-    pub(super) fn listen(&mut self, reason: WaitReason, now_ms: u64) -> usize {
+    pub(super) fn listen(&mut self, reason: WaitReason, now: Instant) -> usize {
         if reason == WaitReason::OwnWrites || !self.state.is_open() {
             return 0;
         }
         let waiting = &mut **self.intake.waiting.get_or_insert_default();
-        let blocked_ms = *waiting.blocked_ms.get_or_insert(now_ms);
+        let blocked_since = *waiting.blocked_since.get_or_insert(now);
         let Some(backlog) = &mut waiting.backlog else {
             // Under a rate limit, many short waits add up.
-            if !matches!(reason, WaitReason::Rate | WaitReason::Throttle) && now_ms < blocked_ms + SHORT_WAIT_MS {
-                return self.call_again_by(blocked_ms + SHORT_WAIT_MS);
+            if !matches!(reason, WaitReason::Rate | WaitReason::Throttle) && now < blocked_since + SHORT_WAIT {
+                return self.call_again_by(blocked_since + SHORT_WAIT);
             }
             let (input, leaves_first) = (&mut self.intake.input, waiting.has_begun());
             self.has_heard |= !input.is_empty();
-            waiting.backlog = Some(RequestBacklog::begin(input, waiting.skip, leaves_first, now_ms));
-            self.serve_backlog(now_ms);
-            return self.listen(reason, now_ms);
+            waiting.backlog = Some(RequestBacklog::begin(input, waiting.skip, leaves_first, now));
+            self.serve_backlog(now);
+            return self.listen(reason, now);
         };
         if backlog.has_ended {
             return 0;
@@ -143,54 +144,54 @@ impl IntakeTurn<'_> {
         if room > 0 {
             return room.min(self.context.admission.large_bytes());
         }
-        let quarter_ms = timeout_part(&self.state, 4);
+        let quarter = self.state.timeout().duration() / 4;
         if reason == WaitReason::OwnOutput {
             // The server cannot see the client's pings now. But the socket is full, so it takes output only if the client reads.
             self.has_heard |= self.context.has_taken_output;
-            self.serve_backlog(now_ms);
+            self.serve_backlog(now);
             // The client may be blocked in its own send, so that only memory from another backlog can end the wait.
-            return self.call_again_by(now_ms + quarter_ms / 4 + 1);
+            return self.call_again_by(now + quarter / 4 + Millis(1));
         }
         // The client may be sending, and must not suffer because the server does not read.
         self.has_heard = true;
-        waiting.unread_ping.get_or_insert(UnreadPing { since_ms: now_ms, requests_released: 0 });
+        waiting.unread_ping.get_or_insert(UnreadPing { since: now, requests_released: 0 });
         // After half a timeout without a response, every library has sent a ping. It is answered unseen, as are the next ones.
-        let is_owed = now_ms >= blocked_ms + 2 * quarter_ms;
+        let is_owed = now >= blocked_since + 2 * quarter;
         backlog.pings += usize::from(is_owed);
-        let release_ms = if reason == WaitReason::Rate { waiting.release_ms(&self.state, now_ms) } else { u64::MAX };
-        self.serve_backlog(now_ms);
+        let release_at = if reason == WaitReason::Rate { Some(waiting.release_at(&self.state, now)) } else { None };
+        self.serve_backlog(now);
         if let Some(waiting) = self.intake.waiting.as_mut().filter(|_| is_owed) {
-            waiting.blocked_ms = Some(now_ms - quarter_ms);
+            waiting.blocked_since = Some(now - quarter);
         }
-        self.call_again_by(release_ms.min(now_ms + quarter_ms / 4 + 1))
+        self.call_again_by(earliest(now + quarter / 4 + Millis(1), release_at))
     }
 
     /// Returns that nothing is read until then.
-    fn call_again_by(&mut self, at_ms: u64) -> usize {
-        self.outcome.due_ms = Some(self.outcome.due_ms.map_or(at_ms, |due_ms| due_ms.min(at_ms)));
+    fn call_again_by(&mut self, at: Instant) -> usize {
+        self.outcome.due = Some(earliest(at, self.outcome.due));
         0
     }
 
     /// Renews the session if the client was heard, and lets its pings overtake the backlog.
     #[inline]
-    pub(super) fn serve_backlog(&mut self, now_ms: u64) {
+    pub(super) fn serve_backlog(&mut self, now: Instant) {
         let Some(waiting) = &mut self.intake.waiting else { return };
         let Some(backlog) = &mut waiting.backlog else { return };
-        let arrival = FrameArrival { renews_session: false, ..FrameArrival::at(now_ms) };
+        let arrival = FrameArrival { renews_session: false, ..FrameArrival::at(now) };
         let takes_pings = |state: &ConnectionState| match self.context.pause(state, false) {
             Some(WaitReason::OwnWrites) => state.has_long_read(),
             pause => pause.is_none(),
         };
         if std::mem::take(&mut self.has_heard) {
-            backlog.heard_ms = now_ms;
+            backlog.heard_at = now;
             backlog.has_waited_for_client = false;
-            super::keep_alive(self.database, self.context.connection, &mut self.state, now_ms);
+            super::keep_alive(self.database, self.context.connection, &mut self.state, now);
         }
         while backlog.pings > 0 && takes_pings(&self.state) {
             super::receive_in(&mut self.receiver, self.database, &mut self.state, &PING[4..], (arrival, None));
             backlog.pings -= 1;
             self.outcome.overtaking_pings += 1;
-            waiting.blocked_ms = None;
+            waiting.blocked_since = None;
         }
     }
 
@@ -227,7 +228,7 @@ mod tests {
         for arrived in 0..=stream.len() {
             for size in 1..20 {
                 let mut input = BytesMut::from(&stream[..arrived]);
-                let mut backlog = RequestBacklog::begin(&mut input, 0, true, 0);
+                let mut backlog = RequestBacklog::begin(&mut input, 0, true, Instant::ORIGIN);
                 stream[arrived..].chunks(size).for_each(|part| backlog.add(part));
                 input.put(backlog.bytes);
                 assert_eq!(input, [&with_ping_inside[..], &[0; 4], &with_ping_inside, &close].concat());

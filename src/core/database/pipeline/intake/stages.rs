@@ -13,12 +13,13 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::waiting::{Deadline, NextRequest, wait_max_ms};
+use super::waiting::{Deadline, NextRequest, wait_max};
 use super::{IntakeTurn, Wait, WaitReason};
 use crate::database::pipeline::admission::PoolShare;
 use crate::database::pipeline::path_of_request;
 use crate::database::pipeline::read::unshared_response_bytes;
 use crate::metrics::{ClientLimit, Counter};
+use crate::time::{Instant, Millis};
 use crate::wire::proto::{OpCode, OpKind, RequestHeader};
 
 /// What a request waits for. Times are on the monotonic clock.
@@ -27,13 +28,13 @@ pub(super) enum RequestStage {
     /// The commit of the connection's claim (rule C2 of docs/replication.md).
     AwaitingClaim,
     /// The end of the delay that `rateLimit` has given it.
-    RateLimited { until_ms: u64 },
+    RateLimited { until: Instant },
     /// The memory into which the rest of a large request is read.
     AwaitingMemory { memory: PoolShare },
-    /// The client, which is sending that rest. `heard_ms` is when bytes last arrived.
-    Receiving { memory: PoolShare, began_ms: u64, heard_ms: u64 },
-    /// A place among the `request_throttle_max_requests`, for which it has waited since `since_ms`. `None` before it has asked.
-    Throttled { slot: Option<PoolShare>, since_ms: u64 },
+    /// The client, which is sending that rest. `heard_at` is when bytes last arrived.
+    Receiving { memory: PoolShare, began_at: Instant, heard_at: Instant },
+    /// A place among the `request_throttle_max_requests`, for which it has waited since `since`. `None` before it has asked.
+    Throttled { slot: Option<PoolShare>, since: Instant },
     /// Room for a read's response, below `unreadAnswersMaxBytes`.
     AwaitingResponseRoom,
     /// A part of the write window. `None` before it has asked.
@@ -53,7 +54,7 @@ pub(super) struct RequestTicket {
 #[derive(Debug, Default)]
 pub(super) struct PassedStages {
     /// When it passed its rate limit. All later stages share one deadline, which counts from then.
-    queued_ms: u64,
+    queued_at: Instant,
     /// The memory of a large write's own bytes. Only writes behind it wait for that.
     _memory: Option<PoolShare>,
     /// Its place among the outstanding requests, unless it had to wait again after getting it.
@@ -76,7 +77,7 @@ struct Candidate<'a> {
     /// `None` for pings and logins, and for frames that open a session or do not decode. These wait for nothing but memory.
     op: Option<OpCode>,
     body: &'a [u8],
-    now_ms: u64,
+    now: Instant,
 }
 
 impl Candidate<'_> {
@@ -97,21 +98,21 @@ impl Candidate<'_> {
 impl IntakeTurn<'_> {
     /// Takes a request as far as it can go now. If it is incomplete, success means that it may be received.
     #[inline(never)]
-    pub(super) fn admit(&mut self, frame: &NextRequest<'_>, now_ms: u64) -> Result<(), Wait> {
-        let request = self.candidate(frame, now_ms);
+    pub(super) fn admit(&mut self, frame: &NextRequest<'_>, now: Instant) -> Result<(), Wait> {
+        let request = self.candidate(frame, now);
         let ticket = self.intake.waiting.get_or_insert_default().ticket.take();
         let RequestTicket { mut stage, mut passed } = ticket
             .unwrap_or_else(|| RequestTicket { stage: RequestStage::AwaitingClaim, passed: PassedStages::default() });
         let (stage, result) = loop {
             let step = match stage {
                 RequestStage::AwaitingClaim => self.await_claim(&request),
-                RequestStage::RateLimited { until_ms } => self.await_rate(&request, &mut passed, until_ms),
+                RequestStage::RateLimited { until } => self.await_rate(&request, &mut passed, until),
                 RequestStage::AwaitingMemory { memory } => self.await_memory(&request, &mut passed, memory),
                 RequestStage::Receiving { memory, .. } if request.is_complete() => {
                     end_receiving(&request, &mut passed, memory)
                 }
                 RequestStage::Receiving { .. } => Step::Read(stage),
-                RequestStage::Throttled { slot, since_ms } => self.await_slot(&request, &mut passed, slot, since_ms),
+                RequestStage::Throttled { slot, since } => self.await_slot(&request, &mut passed, slot, since),
                 RequestStage::AwaitingResponseRoom => self.await_response_room(&request, &passed),
                 RequestStage::AwaitingTurn { turn } => self.await_turn(&request, &passed, turn),
                 RequestStage::Admitted => break (stage, Ok(())),
@@ -130,8 +131,8 @@ impl IntakeTurn<'_> {
         result
     }
 
-    fn candidate<'a>(&self, frame: &'a NextRequest<'a>, now_ms: u64) -> Candidate<'a> {
-        let mut request = Candidate { frame, op: None, body: &[], now_ms };
+    fn candidate<'a>(&self, frame: &'a NextRequest<'a>, now: Instant) -> Candidate<'a> {
+        let mut request = Candidate { frame, op: None, body: &[], now };
         if self.state.is_open()
             && let Ok((body, header)) = RequestHeader::decode(frame.start)
             && header.op != OpCode::PING
@@ -144,44 +145,46 @@ impl IntakeTurn<'_> {
     }
 
     fn deadline(&self, request: &Candidate<'_>, passed: &PassedStages) -> Deadline {
-        Deadline { at_ms: passed.queued_ms + wait_max_ms(&self.state), now_ms: request.now_ms }
+        Deadline { at: passed.queued_at + wait_max(&self.state), now: request.now }
     }
 
     /// This wait has no deadline: like a write, the claim is committed or the connection is closed.
     fn await_claim(&self, request: &Candidate<'_>) -> Step {
         if request.op.is_some() && self.context.connection.awaits_claim() {
-            return Step::Stay(RequestStage::AwaitingClaim, Wait { reason: WaitReason::Claim, deadline_ms: None });
+            return Step::Stay(RequestStage::AwaitingClaim, Wait { reason: WaitReason::Claim, deadline: None });
         }
-        let delay_ms = if request.is_limited() { self.charge_rate(request) } else { 0 };
-        Step::Enter(RequestStage::RateLimited { until_ms: request.now_ms + delay_ms })
+        let delay = if request.is_limited() { self.charge_rate(request) } else { Millis::ZERO };
+        Step::Enter(RequestStage::RateLimited { until: request.now + delay })
     }
 
     /// Counts a request towards the rate limits. Returns how long it has to wait.
-    fn charge_rate(&self, request: &Candidate<'_>) -> u64 {
+    fn charge_rate(&self, request: &Candidate<'_>) -> Millis {
         let client = (&**self.database.auth(), self.state.identities());
         let write_bytes = request.is_limited_write().then_some(request.frame.length);
-        let times = (request.now_ms, wait_max_ms(&self.state));
-        let Some((delay_ms, rule)) = self.context.limits.rates.charge(client, write_bytes, times) else { return 0 };
+        let times = (request.now, wait_max(&self.state));
+        let Some((delay, rule)) = self.context.limits.rates.charge(client, write_bytes, times) else {
+            return Millis::ZERO;
+        };
         if self.database.overload().reach(ClientLimit::Rate) {
             warn!(
                 client = %self.context.connection.address(), session = %self.state.session(),
-                path = path_of_request(request.frame.start), rule, delay_ms, "a client exceeds its rateLimit"
+                path = path_of_request(request.frame.start), rule, delay_ms = delay.0, "a client exceeds its rateLimit"
             );
         }
-        delay_ms
+        delay
     }
 
-    fn await_rate(&mut self, request: &Candidate<'_>, passed: &mut PassedStages, until_ms: u64) -> Step {
-        let now_ms = request.now_ms;
-        let release_ms = self.intake.waiting.get_or_insert_default().release_ms(&self.state, now_ms);
-        let due_ms = until_ms.min(release_ms);
-        if now_ms < due_ms {
-            let wait = Wait { reason: WaitReason::Rate, deadline_ms: Some(due_ms) };
-            return Step::Stay(RequestStage::RateLimited { until_ms }, wait);
+    fn await_rate(&mut self, request: &Candidate<'_>, passed: &mut PassedStages, until: Instant) -> Step {
+        let now = request.now;
+        let release_at = self.intake.waiting.get_or_insert_default().release_at(&self.state, now);
+        let due = until.min(release_at);
+        if now < due {
+            let wait = Wait { reason: WaitReason::Rate, deadline: Some(due) };
+            return Step::Stay(RequestStage::RateLimited { until }, wait);
         }
-        passed.queued_ms = now_ms;
+        passed.queued_at = now;
         if request.is_complete() {
-            return Step::Enter(RequestStage::Throttled { slot: None, since_ms: now_ms });
+            return Step::Enter(RequestStage::Throttled { slot: None, since: now });
         }
         let admission = self.context.admission;
         let pool = if request.is_limited_write() { &admission.write_memory } else { &admission.read_memory };
@@ -192,9 +195,9 @@ impl IntakeTurn<'_> {
         if request.is_complete() {
             return end_receiving(request, passed, memory);
         }
-        let now_ms = request.now_ms;
+        let now = request.now;
         match self.deadline(request, passed).grants(&mut memory, WaitReason::Memory) {
-            Ok(()) => Step::Read(RequestStage::Receiving { memory, began_ms: now_ms, heard_ms: now_ms }),
+            Ok(()) => Step::Read(RequestStage::Receiving { memory, began_at: now, heard_at: now }),
             Err(wait) => Step::Stay(RequestStage::AwaitingMemory { memory }, wait),
         }
     }
@@ -204,7 +207,7 @@ impl IntakeTurn<'_> {
         request: &Candidate<'_>,
         passed: &mut PassedStages,
         slot: Option<PoolShare>,
-        since_ms: u64,
+        since: Instant,
     ) -> Step {
         if !request.is_limited() {
             return Step::Enter(RequestStage::Admitted);
@@ -214,12 +217,12 @@ impl IntakeTurn<'_> {
             let is_first_attempt = slot.is_none();
             let mut slot = slot.unwrap_or_else(|| self.context.admission.outstanding.ask(1, self.context.waker));
             if let Err(wait) = self.deadline(request, passed).grants(&mut slot, WaitReason::Throttle) {
-                self.intake.waiting.get_or_insert_default().throttled_ms.get_or_insert(request.now_ms);
+                self.intake.waiting.get_or_insert_default().throttled_since.get_or_insert(request.now);
                 metrics.count(Counter::request_throttle_wait_count, is_first_attempt.into());
-                return Step::Stay(RequestStage::Throttled { slot: Some(slot), since_ms }, wait);
+                return Step::Stay(RequestStage::Throttled { slot: Some(slot), since }, wait);
             }
             // Apache counts each of its sleeps.
-            let sleeps = (request.now_ms - since_ms) / self.context.limits.settings.throttle.stall_ms;
+            let sleeps = request.now.since(since).0 / self.context.limits.settings.throttle.stall_ms;
             metrics.count(Counter::request_throttle_wait_count, sleeps);
             passed.slot = Some(slot);
         }
@@ -251,7 +254,9 @@ impl IntakeTurn<'_> {
             return Step::Enter(RequestStage::Admitted);
         }
         let mut turn = turn.unwrap_or_else(|| {
-            admission.writes.set_flush_latency(self.context.connection.statistics().flush_latency_ms.load(Relaxed));
+            admission
+                .writes
+                .set_flush_latency(Millis(self.context.connection.statistics().flush_latency_ms.load(Relaxed)));
             // One turn covers the writes that have arrived behind this one, too.
             admission.writes.ask(request.frame.arrived.min(admission.window_bytes_min()), self.context.waker)
         });
@@ -269,5 +274,5 @@ fn end_receiving(request: &Candidate<'_>, passed: &mut PassedStages, memory: Poo
     if request.is_limited_write() {
         passed._memory = Some(memory);
     }
-    Step::Enter(RequestStage::Throttled { slot: None, since_ms: request.now_ms })
+    Step::Enter(RequestStage::Throttled { slot: None, since: request.now })
 }

@@ -11,16 +11,17 @@ use super::{IntakeTurn, frame_length};
 use crate::database::pipeline::admission::{Overdraft, PoolShare};
 use crate::database::pipeline::{ConnectionState, LongRead, path_of_request};
 use crate::metrics::{AdvancedSummary, Counter};
+use crate::time::{Instant, Millis, earliest};
 use crate::wire::proto::OpCode;
 
-/// How often a request asks again for memory that has no queue, or that it is overdue for, ms.
-const RETRY_MS: u64 = 20;
-/// While others wait for the memory, a client may pause for this long in the middle of a large request, ms.
-const SENDER_PAUSE_MS: u64 = 3000;
+/// How often a request asks again for memory that has no queue, or that it is overdue for.
+const RETRY_INTERVAL: Millis = Millis(20);
+/// While others wait for the memory, a client may pause for this long in the middle of a large request.
+const SENDER_PAUSE: Millis = Millis(3000);
 /// ClickHouse ends its session if a request takes `operation_timeout_ms`, by default 10 s.
-const CLICKHOUSE_DELAY_MS: u64 = 3000;
-/// The longest wait for the changes that persistent watches have missed, ms.
-const CATCH_UP_MS: u64 = 1000;
+const CLICKHOUSE_DELAY: Millis = Millis(3000);
+/// The longest wait for the changes that persistent watches have missed.
+const CATCH_UP_TIME: Millis = Millis(1000);
 /// This many requests are released to get to a ping that the server cannot see. Large ones fill the buffers of a socket, and
 /// small ones add little to a rate.
 const RELEASED_REQUESTS: u32 = 32;
@@ -49,8 +50,8 @@ pub enum WaitReason {
 pub struct Wait {
     /// The cause.
     pub reason: WaitReason,
-    /// When the next turn is due, ms. `None` if the connection waits for itself or for its claim.
-    pub deadline_ms: Option<u64>,
+    /// When the next turn is due. `None` if the connection waits for itself or for its claim.
+    pub deadline: Option<Instant>,
 }
 
 /// The next request of a connection.
@@ -68,11 +69,11 @@ pub(super) struct Waiting {
     pub(super) ticket: Option<RequestTicket>,
     long_read: Option<LongReadTicket>,
     pub(super) backlog: Option<RequestBacklog>,
-    /// Since when the connection has waited without a response, ms.
-    pub(super) blocked_ms: Option<u64>,
+    /// Since when the connection has waited without a response.
+    pub(super) blocked_since: Option<Instant>,
     pub(super) unread_ping: Option<UnreadPing>,
-    /// Since when its requests have waited for `request_throttle_max_requests`, ms.
-    pub(super) throttled_ms: Option<u64>,
+    /// Since when its requests have waited for `request_throttle_max_requests`.
+    pub(super) throttled_since: Option<Instant>,
     /// How many more bytes belong to a request that is too long.
     pub(super) skip: usize,
 }
@@ -80,8 +81,8 @@ pub(super) struct Waiting {
 /// A ping that may be in the socket behind a full backlog, where the server cannot see it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct UnreadPing {
-    /// Since when the backlog has been full, ms.
-    pub(super) since_ms: u64,
+    /// Since when the backlog has been full.
+    pub(super) since: Instant,
     /// How many requests were released ahead of their rate limit to get to the ping.
     pub(super) requests_released: u32,
 }
@@ -89,7 +90,7 @@ pub(super) struct UnreadPing {
 /// The progress of a deferred read.
 #[derive(Debug)]
 struct LongReadTicket {
-    queued_ms: u64,
+    queued_at: Instant,
     turn: Option<PoolShare>,
     progress: Option<LongRead>,
 }
@@ -97,37 +98,33 @@ struct LongReadTicket {
 /// The deadline of a request in the queues.
 #[derive(Clone, Copy)]
 pub(super) struct Deadline {
-    pub(super) at_ms: u64,
-    pub(super) now_ms: u64,
+    pub(super) at: Instant,
+    pub(super) now: Instant,
 }
 
 impl Deadline {
-    pub(super) const fn is_over(self) -> bool {
-        self.now_ms >= self.at_ms
+    pub(super) fn is_over(self) -> bool {
+        self.now >= self.at
     }
 
     /// Whether a share is granted. An overdue request takes a turn in any case, but memory only one at a time.
     pub(super) fn grants(self, share: &mut PoolShare, reason: WaitReason) -> Result<(), Wait> {
         let overdraft = if reason == WaitReason::Memory { Overdraft::Single } else { Overdraft::Allowed };
         let is_granted = share.is_granted(if self.is_over() { overdraft } else { Overdraft::Refused });
-        let deadline_ms = Some(if self.is_over() { self.now_ms + RETRY_MS } else { self.at_ms });
-        if is_granted { Ok(()) } else { Err(Wait { reason, deadline_ms }) }
+        let deadline = Some(if self.is_over() { self.now + RETRY_INTERVAL } else { self.at });
+        if is_granted { Ok(()) } else { Err(Wait { reason, deadline }) }
     }
 
-    pub(super) const fn retry(self) -> Wait {
-        Wait { reason: WaitReason::Memory, deadline_ms: Some(self.now_ms + RETRY_MS) }
+    pub(super) fn retry(self) -> Wait {
+        Wait { reason: WaitReason::Memory, deadline: Some(self.now + RETRY_INTERVAL) }
     }
-}
-
-/// A fraction of the session timeout, ms.
-pub(super) fn timeout_part(state: &ConnectionState, divisor: u64) -> u64 {
-    u64::from(state.timeout_ms().unsigned_abs()) / divisor
 }
 
 /// The longest wait for a rate limit, and then for the queues. Clients give up a connection that is silent for two thirds of
 /// their session timeout.
-pub(super) fn wait_max_ms(state: &ConnectionState) -> u64 {
-    timeout_part(state, 3).min(if state.is_clickhouse() { CLICKHOUSE_DELAY_MS } else { u64::MAX })
+pub(super) fn wait_max(state: &ConnectionState) -> Millis {
+    let third = state.timeout().duration() / 3;
+    if state.is_clickhouse() { third.min(CLICKHOUSE_DELAY) } else { third }
 }
 
 impl Waiting {
@@ -140,26 +137,26 @@ impl Waiting {
         self.ticket.is_none()
             && self.long_read.is_none()
             && self.backlog.is_none()
-            && self.blocked_ms.is_none()
+            && self.blocked_since.is_none()
             && self.unread_ping.is_none()
             && self.skip == 0
     }
 
-    /// When the rate limit ends for a client that could otherwise lose its connection, ms. kazoo gives a ping a third of the
+    /// When the rate limit ends for a client that could otherwise lose its connection. kazoo gives a ping a third of the
     /// timeout. The C client and Rust's send none while they get responses, so they need them all in time for the next ping.
-    pub(super) fn release_ms(&self, state: &ConnectionState, now_ms: u64) -> u64 {
-        let (since_ms, heard_ms) =
-            self.backlog.as_ref().map_or((now_ms, now_ms), |backlog| (backlog.since_ms, backlog.heard_ms));
-        let for_clickhouse = if state.is_clickhouse() { since_ms + CLICKHOUSE_DELAY_MS } else { u64::MAX };
-        let for_unseen_ping = self.unread_ping.map_or(u64::MAX, |ping| ping.since_ms + timeout_part(state, 5));
-        for_clickhouse.min(for_unseen_ping).min(heard_ms + timeout_part(state, 2))
+    pub(super) fn release_at(&self, state: &ConnectionState, now: Instant) -> Instant {
+        let (since, heard_at) = self.backlog.as_ref().map_or((now, now), |backlog| (backlog.since, backlog.heard_at));
+        let for_clickhouse = state.is_clickhouse().then(|| since + CLICKHOUSE_DELAY);
+        let for_unseen_ping = self.unread_ping.map(|ping| ping.since + state.timeout().duration() / 5);
+        let for_any_client = heard_at + state.timeout().duration() / 2;
+        earliest(earliest(for_any_client, for_clickhouse), for_unseen_ping)
     }
 
     /// The next request is handled.
-    pub(super) fn end_wait(&mut self, state: &ConnectionState, now_ms: u64) -> Option<RequestTicket> {
-        self.blocked_ms = None;
+    pub(super) fn end_wait(&mut self, state: &ConnectionState, now: Instant) -> Option<RequestTicket> {
+        self.blocked_since = None;
         if let Some(ping) = &mut self.unread_ping
-            && now_ms >= ping.since_ms + timeout_part(state, 5)
+            && now >= ping.since + state.timeout().duration() / 5
         {
             ping.requests_released += 1;
             if ping.requests_released >= RELEASED_REQUESTS {
@@ -184,16 +181,16 @@ impl IntakeTurn<'_> {
 
     /// Whether a throttled request is dropped, and its connection closed, because no client waits for the response any more.
     /// closeSession is never dropped: the session has to end even if its client is gone.
-    pub(super) fn drops_stale_request(&mut self, frame: &[u8], waited_ms: u64) -> bool {
+    pub(super) fn drops_stale_request(&mut self, frame: &[u8], waited: Millis) -> bool {
         let (config, metrics) = (&self.context.limits.settings.throttle, self.database.metrics());
         if self.context.limits.throttles() {
-            metrics.observe(AdvancedSummary::request_throttle_queue_time_ms, waited_ms);
+            metrics.observe(AdvancedSummary::request_throttle_queue_time_ms, waited.0);
         }
-        let Some(waiting) = self.intake.waiting.as_ref().filter(|waiting| waiting.throttled_ms.is_some()) else {
+        let Some(waiting) = self.intake.waiting.as_ref().filter(|waiting| waiting.throttled_since.is_some()) else {
             return false;
         };
         let is_gone = config.stale_connection && waiting.backlog.as_ref().is_some_and(|backlog| backlog.has_ended);
-        let is_late = config.stale_latency && waited_ms > timeout_part(&self.state, 1);
+        let is_late = config.stale_latency && waited > self.state.timeout().duration();
         if !(is_gone || is_late) || frame.get(4..8) == Some(&OpCode::CLOSE_SESSION.0.to_be_bytes()[..]) {
             return false;
         }
@@ -215,8 +212,8 @@ impl IntakeTurn<'_> {
 
     /// Works on the connection's deferred read, which passes the queues like a request. Returns whether it is answered.
     #[cold]
-    pub(super) fn advance_long_read(&mut self, now_ms: u64) -> bool {
-        self.outcome.wait = self.try_long_read(now_ms).err();
+    pub(super) fn advance_long_read(&mut self, now: Instant) -> bool {
+        self.outcome.wait = self.try_long_read(now).err();
         if self.outcome.wait.is_none_or(|wait| wait.reason == WaitReason::OwnOutput) {
             self.intake.waiting.iter_mut().for_each(|waiting| waiting.long_read = None);
         }
@@ -224,25 +221,25 @@ impl IntakeTurn<'_> {
         self.outcome.wait.is_none()
     }
 
-    fn try_long_read(&mut self, now_ms: u64) -> Result<(), Wait> {
+    fn try_long_read(&mut self, now: Instant) -> Result<(), Wait> {
         if self.context.has_slow_reader(self.state.unsent()) {
-            return Err(Wait { reason: WaitReason::OwnOutput, deadline_ms: None });
+            return Err(Wait { reason: WaitReason::OwnOutput, deadline: None });
         }
         let (context, waiting) = (self.context, &mut **self.intake.waiting.get_or_insert_default());
-        let ticket = waiting.long_read.get_or_insert(LongReadTicket { queued_ms: now_ms, turn: None, progress: None });
+        let ticket = waiting.long_read.get_or_insert(LongReadTicket { queued_at: now, turn: None, progress: None });
         let is_catch_up = self.state.has_catch_up();
-        let wait_ms = wait_max_ms(&self.state).min(if is_catch_up { CATCH_UP_MS } else { u64::MAX });
-        let deadline = Deadline { at_ms: ticket.queued_ms + wait_ms, now_ms };
+        let wait = if is_catch_up { wait_max(&self.state).min(CATCH_UP_TIME) } else { wait_max(&self.state) };
+        let deadline = Deadline { at: ticket.queued_at + wait, now };
         if is_catch_up && waiting.backlog.as_ref().is_some_and(|backlog| backlog.has_ended) {
             self.state.cut();
             return Ok(());
         }
         if is_catch_up && deadline.is_over() {
-            LongRead::skip(self.database, context.connection, &mut self.state, now_ms);
+            LongRead::skip(self.database, context.connection, &mut self.state, now);
             return Ok(());
         }
         if let Some(read) = &mut ticket.progress {
-            if read.advance(self.database, context.connection, &mut self.state, now_ms) {
+            if read.advance(self.database, context.connection, &mut self.state, now) {
                 return Ok(());
             }
         } else {
@@ -257,25 +254,25 @@ impl IntakeTurn<'_> {
             ticket.progress = Some(LongRead::default());
         }
         // Other connections are served before each slice, and so between two long reads as well.
-        Err(Wait { reason: WaitReason::Turn, deadline_ms: Some(now_ms) })
+        Err(Wait { reason: WaitReason::Turn, deadline: Some(now) })
     }
 
     /// Sets the time of the next turn. Returns how many bytes may be read until then.
     #[inline]
-    pub(super) fn plan_next_turn(&mut self, now_ms: u64) -> usize {
+    pub(super) fn plan_next_turn(&mut self, now: Instant) -> usize {
         if let Some(waiting) = &mut self.intake.waiting {
             let reason = self.outcome.wait.map(|wait| wait.reason);
-            waiting.throttled_ms.take_if(|_| reason != Some(WaitReason::Throttle));
-            waiting.blocked_ms.take_if(|_| reason.is_none_or(|reason| reason == WaitReason::OwnWrites));
+            waiting.throttled_since.take_if(|_| reason != Some(WaitReason::Throttle));
+            waiting.blocked_since.take_if(|_| reason.is_none_or(|reason| reason == WaitReason::OwnWrites));
         }
         if let Some(wait) = self.outcome.wait {
-            self.outcome.due_ms = wait.deadline_ms;
-            return self.listen(wait.reason, now_ms);
+            self.outcome.due = wait.deadline;
+            return self.listen(wait.reason, now);
         }
-        if self.outcome.due_ms.is_some() {
+        if self.outcome.due.is_some() {
             0
         } else {
-            self.receive_large_frame(now_ms).unwrap_or_else(|| self.context.admission.large_bytes())
+            self.receive_large_frame(now).unwrap_or_else(|| self.context.admission.large_bytes())
         }
     }
 
@@ -293,17 +290,17 @@ impl IntakeTurn<'_> {
 
     /// Like [`Self::reserve_large_frame`]. A client that is too slow to send the frame is disconnected if others wait for the memory.
     /// With Apache, its session would expire after one timeout.
-    fn receive_large_frame(&mut self, now_ms: u64) -> Option<usize> {
+    fn receive_large_frame(&mut self, now: Instant) -> Option<usize> {
         let missing = self.reserve_large_frame()?;
         let stage = &mut self.intake.waiting.as_mut()?.ticket.as_mut()?.stage;
-        let RequestStage::Receiving { memory, began_ms, heard_ms } = stage else { return None };
+        let RequestStage::Receiving { memory, began_at, heard_at } = stage else { return None };
         if self.has_heard {
-            *heard_ms = now_ms;
+            *heard_at = now;
         }
-        let whole_ms_max = timeout_part(&self.state, 1).max(SENDER_PAUSE_MS);
-        let until_ms = (*heard_ms + SENDER_PAUSE_MS).min(*began_ms + whole_ms_max);
-        self.outcome.due_ms = Some(if now_ms < until_ms { until_ms } else { now_ms + SENDER_PAUSE_MS / 3 });
-        if now_ms >= until_ms && memory.is_wanted() {
+        let whole_max = self.state.timeout().duration().max(SENDER_PAUSE);
+        let until = (*heard_at + SENDER_PAUSE).min(*began_at + whole_max);
+        self.outcome.due = Some(if now < until { until } else { now + SENDER_PAUSE / 3 });
+        if now >= until && memory.is_wanted() {
             warn!(
                 client = %self.context.connection.address(), path = self.intake.input.get(4..).and_then(path_of_request),
                 bytes = frame_length(&self.intake.input),

@@ -1,5 +1,6 @@
 use super::*;
 use crate::database::tree::TreeOptions;
+use crate::time::Now;
 use crate::wire::proto::OPEN_ACL;
 use crate::wire::txn::LogEntry;
 

@@ -15,6 +15,7 @@ use crate::database::pipeline::early_refusal::{CHECKS_LIMIT, are_too_many_checks
 use crate::database::pipeline::trace::TracedRequest;
 use crate::database::tree::{ListState, ZnodeId};
 use crate::database::watch::WantedWatch;
+use crate::time::Instant;
 use crate::wire::jute::JuteWrite;
 use crate::wire::proto::{ErrorCode, List, MultiHeader, OpCode, ReplyHeader, Request, Stat};
 
@@ -99,15 +100,15 @@ pub(super) fn answer(
     reader: &ReadContext<'_>,
     state: &mut ConnectionState,
     (request, reads): (&ReadRequest<'_>, &[Request<'_>]),
-    now_ms: u64,
+    now: Instant,
     if_long: IfLong<'_>,
 ) -> bool {
     let ReadContext { database, connection, .. } = *reader;
     let is_traced = database.tracer().is_on();
-    let traced = is_traced.then(|| TracedRequest::of_read(database, (connection, state.session()), request, now_ms));
+    let traced = is_traced.then(|| TracedRequest::of_read(database, (connection, state.session()), request, now));
     let refuse = |state: &mut ConnectionState, error| {
         traced.iter().for_each(|traced| traced.refused(request.body, error));
-        reply(database, connection, state, request, now_ms, Err(error))
+        reply(database, connection, state, request, now, Err(error))
     };
     let is_apaches = |read: &Request<'_>| matches!(read, Request::GetData(_) | Request::GetChildren(_));
     if are_too_many_checks(reads.len(), request.identities) {
@@ -139,7 +140,7 @@ pub(super) fn answer(
         }
         IfLong::Defer | IfLong::Answer | IfLong::Skip => match reader.short_results(state, reads, traced.as_ref()) {
             Some(results) => {
-                reply(database, connection, state, request, now_ms, Ok(results));
+                reply(database, connection, state, request, now, Ok(results));
                 return true;
             }
             None if matches!(if_long, IfLong::Defer) => return false,
@@ -149,7 +150,7 @@ pub(super) fn answer(
     match reader.long_results(state, reads, encoded, traced.as_ref()) {
         Ok(pieces) => {
             let header = ReplyHeader { xid: request.header.xid, zxid: database.last_zxid(), error: ErrorCode::OK };
-            let times = (OpCode::MULTI_READ, request.received_ms, now_ms);
+            let times = (OpCode::MULTI_READ, request.received_at, now);
             state.push_reply_in_pieces(connection.statistics(), times, header, pieces);
         }
         Err(error) => refuse(state, error),

@@ -10,20 +10,21 @@ use crate::database::pipeline::client_connection::{ConnectionState, ReadRequest}
 use crate::database::tree::{ChangedZnode, MissedEvent, NetChanges, StoredStat};
 use crate::database::watch::WantedWatch::{self, Child, Creation, Data, Lasting};
 use crate::metrics::ClientLimit;
+use crate::time::Instant;
 use crate::wire::ids::Zxid;
 use crate::wire::path;
 use crate::wire::proto::AddWatchMode::{Persistent, PersistentRecursive};
 use crate::wire::proto::{AclBytes, EventType, OpCode, Perms, Request, SetWatches, put_event};
 
 /// The txn after which the persistent watches of a request can have missed changes; `None` if they do not catch up.
-fn missed_since(database: &Database, state: &ConnectionState, wanted: &SetWatches<'_>, now_ms: u64) -> Option<Zxid> {
+fn missed_since(database: &Database, state: &ConnectionState, wanted: &SetWatches<'_>, now: Instant) -> Option<Zxid> {
     let has_watches = !(wanted.persistent.is_empty() && wanted.persistent_recursive.is_empty());
     (database.settings().watches_catch_up && has_watches && wanted.relative_zxid > Zxid::ZERO).then(|| {
-        let timeout_ms = database.sessions().get(&state.session()).map_or(0, |ms| *ms).max(state.timeout_ms());
+        let timeout = database.sessions().get(&state.session()).copied().unwrap_or_default().max(state.timeout());
         // A local session that was upgraded is older than its txn.
         let unknown = database.settings().quorum.local_sessions.then_some(Zxid::ZERO);
         let start = state.heartbeat().and_then(|heartbeat| heartbeat.local_start()).or(unknown);
-        database.timeline.missed_since(wanted.relative_zxid, (state.session(), start), timeout_ms, now_ms)
+        database.timeline.missed_since(wanted.relative_zxid, (state.session(), start), timeout.duration(), now)
     })
 }
 
@@ -31,7 +32,7 @@ fn missed_since(database: &Database, state: &ConnectionState, wanted: &SetWatche
 pub(crate) fn restores_much(database: &Database, state: &ConnectionState, request: &ReadRequest<'_>) -> bool {
     let decoded = (request.header.op == OpCode::SET_WATCHES2).then(|| Request::decode(request.header.op, request.body));
     let Some(Ok((_, Request::SetWatches(wanted)))) = decoded else { return false };
-    let since = missed_since(database, state, &wanted, request.received_ms);
+    let since = missed_since(database, state, &wanted, request.received_at);
     since.is_some_and(|since| !database.tree().has_few_changes(&wanted, since))
 }
 
@@ -39,7 +40,13 @@ impl ReadContext<'_> {
     /// Sets the watches of a client that has reconnected, whatever the limits are (semantics.md 6.2). For znodes that have changed
     /// meanwhile it gets an event at once. As in Apache since 3.9.6, it gets none for a znode that it may not read.
     #[inline(never)]
-    pub(super) fn set_watches(&self, state: &mut ConnectionState, wanted: &SetWatches<'_>, now_ms: u64, hurries: bool) {
+    pub(super) fn set_watches(
+        &self,
+        state: &mut ConnectionState,
+        wanted: &SetWatches<'_>,
+        now: Instant,
+        hurries: bool,
+    ) {
         let (database, tree) = (self.database, self.database.tree());
         let restore =
             |state: &mut _, path, kind| database.watch(self.connection, state, |all, id| all.set(path, id, kind));
@@ -63,7 +70,7 @@ impl ReadContext<'_> {
         for (paths, mode) in [(&wanted.persistent, Persistent), (&wanted.persistent_recursive, PersistentRecursive)] {
             paths.iter().for_each(|path| restore(state, path, Lasting { mode, is_absent: tree.find(path).is_none() }));
         }
-        let Some(since) = missed_since(database, state, wanted, now_ms) else { return };
+        let Some(since) = missed_since(database, state, wanted, now) else { return };
         if (hurries || !self.catch_up(state, wanted, since)) && database.overload().reach(ClientLimit::Replay) {
             let path = wanted.persistent_recursive.iter().chain(&wanted.persistent).next().map(|path| cut(path));
             let reason =

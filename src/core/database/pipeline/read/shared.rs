@@ -6,6 +6,7 @@ use super::{ReadContext, ReadResponse};
 use crate::database::pipeline::client_connection::{ConnectionState, OutputPiece, ReadRequest};
 use crate::database::pipeline::shared_output::RecordKey;
 use crate::database::pipeline::{Database, UnreadResponses};
+use crate::time::Instant;
 use crate::wire::proto::{ErrorCode, OpCode, ReplyHeader, Request};
 
 /// A smaller result is copied for each client, bytes.
@@ -103,12 +104,12 @@ impl ReadContext<'_> {
         &self,
         state: &mut ConnectionState,
         (request, read): (&ReadRequest<'_>, &Request<'_>),
-        now_ms: u64,
+        now: Instant,
         response: ReadResponse<'_>,
     ) -> usize {
         let (record, bytes) = self.encode_once(record_key(self.database, read).as_ref(), response);
         let header = ReplyHeader { xid: request.header.xid, zxid: self.database.last_zxid(), error: ErrorCode::OK };
-        let times = (request.header.op, request.received_ms, now_ms);
+        let times = (request.header.op, request.received_at, now);
         state.push_reply_in_pieces(self.connection.statistics(), times, header, vec![record]);
         bytes
     }

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use super::Core;
 use super::held::HeldClients;
 use crate::database::pipeline::{ClientConnection, ForwardedRequests, InFlightItem, Origin, SessionRequest};
-use crate::database::session::{Heartbeat, NO_LEASES};
+use crate::database::session::Heartbeat;
 use crate::replication::peer::role_status::Mode;
 use crate::replication::zab::LearnerRequest;
+use crate::time::{Instant, Now, SessionTimeout};
 use crate::wire::id_table::IdTable;
-use crate::wire::ids::{ConnectionId, Now, SessionId};
+use crate::wire::ids::{ConnectionId, SessionId};
 use crate::wire::proto::{ErrorCode, OpCode};
 
 /// A confirmation is overdue after this many heartbeat intervals. Through an observer master it takes two.
@@ -91,21 +92,27 @@ impl Core {
         self.random.i32(CLAIM_CXIDS)
     }
 
-    /// Begins the lease of a global session, whose timeout starts at `from_ms` or later.
-    pub(crate) fn grant_lease(&self, (session, timeout_ms): (SessionId, i32), heartbeat: &Heartbeat, from_ms: u64) {
-        heartbeat.grant_lease(from_ms, self.database.read().sessions().get(&session).copied().unwrap_or(timeout_ms));
+    /// Begins the lease of a global session, whose timeout starts at `from` or later.
+    pub(crate) fn grant_lease(
+        &self,
+        (session, timeout): (SessionId, SessionTimeout),
+        heartbeat: &Heartbeat,
+        from: Instant,
+    ) {
+        heartbeat.grant_lease(from, self.database.read().sessions().get(&session).copied().unwrap_or(timeout));
     }
 
     /// While confirmations are overdue, closes the connections whose leases end before the next heartbeat. Their clients would
     /// otherwise find out only with their next request.
     pub(crate) fn cut_unleased(&mut self, now: Now) {
-        let (confirmed_ms, heartbeat_ms) = (self.database.read().confirmed_ms(), self.heartbeat_ms());
-        if now.steady_ms.saturating_sub(confirmed_ms) <= OVERDUE_HEARTBEATS * heartbeat_ms {
+        let Some(confirmed_at) = self.database.read().confirmed_at() else { return };
+        let heartbeat_interval = self.heartbeat_interval();
+        if now.since(confirmed_at) <= OVERDUE_HEARTBEATS * heartbeat_interval {
             return;
         }
         let is_ending = |connection: &&Arc<ClientConnection>| {
             let state = connection.lock();
-            !state.is_held() && state.lease_end_ms(confirmed_ms) <= now.steady_ms + heartbeat_ms
+            !state.is_held() && state.lease_end(confirmed_at).is_some_and(|end| end <= now.instant + heartbeat_interval)
         };
         let ending: Vec<_> = self.clients.connections.iter().filter(is_ending).map(|one| one.id).collect();
         if !ending.is_empty() {
@@ -119,14 +126,15 @@ impl Core {
     pub(crate) fn open_connection(
         &mut self,
         connection: &Arc<ClientConnection>,
-        (session, timeout_ms): (SessionId, i32),
+        (session, timeout): (SessionId, SessionTimeout),
         heartbeat: Arc<Heartbeat>,
         read_only: Option<bool>,
     ) {
         // A deposed leader must not tell a client that its session is alive. The connect request was its last activity.
-        let confirmed_ms = self.database.read().confirmed_ms();
-        if confirmed_ms != NO_LEASES
-            && heartbeat.lease_end_ms(confirmed_ms, timeout_ms) <= heartbeat.heard_ms() + self.heartbeat_ms()
+        let confirmed_at = self.database.read().confirmed_at();
+        if let Some(confirmed_at) = confirmed_at
+            && let Some(lease_end) = heartbeat.lease_end(confirmed_at, timeout)
+            && lease_end <= heartbeat.heard_at() + self.heartbeat_interval()
         {
             return self.outbox.wake.extend(connection.lock().cut());
         }
@@ -141,7 +149,7 @@ impl Core {
         self.outbox.wake.extend(connection.open(
             self.database.read().auth(),
             session,
-            timeout_ms,
+            timeout,
             heartbeat,
             read_only,
             behind,

@@ -17,6 +17,7 @@ use crate::database::tree::{Tree, ZnodeRef};
 use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
 use crate::replication::zab::{EnsembleRecord, EpochHistory, HistoryState, OwnHistory, StateSummary};
+use crate::time::Instant;
 use crate::wire::ids::{Sid, Zxid};
 use crate::wire::txn::{LogEntry, Txn, TxnHeader};
 
@@ -84,8 +85,8 @@ pub(crate) struct Provenance {
     pub(crate) known_committed: Zxid,
     /// The content of the file `ensembleRecord`.
     pub(crate) record: EnsembleRecord,
-    /// [`EnsembleRecord::unleased`], with the time until which each member may be serving, ms.
-    pub(crate) unleased: Option<BTreeMap<Sid, u64>>,
+    /// [`EnsembleRecord::unleased`], with the time until which each member may be serving.
+    pub(crate) unleased: Option<BTreeMap<Sid, Instant>>,
     /// On a standalone server with a member's data: their last txn, until this server has logged one of its own.
     pub(crate) forks_after: Option<Zxid>,
     /// How many leaders this server has refused since it served last.
@@ -97,7 +98,7 @@ impl Provenance {
     pub(super) fn new(last: Zxid, record: Option<EnsembleRecord>) -> Self {
         let state = if last == Zxid(-1) || record.is_none() { HistoryState::Lost } else { HistoryState::Known };
         let record = record.unwrap_or_default();
-        let unleased = record.unleased.as_ref().map(|sids| sids.iter().map(|sid| (*sid, u64::MAX)).collect());
+        let unleased = record.unleased.as_ref().map(|sids| sids.iter().map(|sid| (*sid, Instant::MAX)).collect());
         Self { state, known_committed: Zxid::ZERO, record, unleased, forks_after: None, refusals: Backoff::NONE }
     }
 }
@@ -124,7 +125,7 @@ impl Core {
     }
 
     /// Stores a new list of the members that may be serving without leases.
-    pub(crate) fn store_unleased(&mut self, list: BTreeMap<Sid, u64>) {
+    pub(crate) fn store_unleased(&mut self, list: BTreeMap<Sid, Instant>) {
         self.provenance.unleased = Some(list);
         let EnsembleRecord { epochs, configurations, .. } = self.provenance.record.clone();
         self.write_record(epochs, configurations);
@@ -263,8 +264,8 @@ impl Core {
 
     /// D4: refuses a leader, and tells the operator, who has to decide which data to keep.
     pub(crate) fn refuse_leader(&mut self, leader: Sid) -> Leave {
-        let avoid_ms = self.avoid_ms() * self.provenance.refusals.grow(1, AVOID_FACTOR_MAX);
-        self.provenance.refusals.fail(0);
+        let avoid_for = self.avoid_time() * self.provenance.refusals.factor(AVOID_FACTOR_MAX);
+        self.provenance.refusals.fail_untimed();
         error!(
             leader = leader.0,
             committed = %self.provenance.known_committed,
@@ -277,7 +278,7 @@ impl Core {
         );
         Leave::avoiding(
             leader,
-            avoid_ms,
+            avoid_for,
             "the leader lacks committed transactions that this server has (diverged histories); this server's log says what to do",
         )
     }

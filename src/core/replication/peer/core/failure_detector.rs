@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::Core;
 use super::pauses::Pauses;
 use crate::backoff::Backoff;
-use crate::wire::ids::{Now, SessionId, Sid, Zxid};
+use crate::time::{Instant, Millis, Now, SessionTimeout};
+use crate::wire::ids::{SessionId, Sid, Zxid};
 
 /// An election takes about this many flushes in a row, with that of the first write, and as many round trips.
 const ELECTION_STEPS: u64 = 5;
@@ -17,16 +18,16 @@ const EXCUSE_PER_GAP: u64 = 3;
 /// Needless timeouts are forgotten after this multiple of `syncLimit` without any.
 const FORGET_SYNC_LIMITS: u64 = 12;
 
-/// The last two measurements of a duration, ms. One alone may be a hiccup, so the shorter one applies.
+/// The last two measurements of a duration. One alone may be a hiccup, so the shorter one applies.
 #[derive(Debug, Default)]
-struct RecentDuration([u64; 2]);
+struct RecentDuration([Millis; 2]);
 
 impl RecentDuration {
-    const fn note(&mut self, since_ms: u64, now: Now) {
-        self.0 = [self.0[1], now.steady_ms.saturating_sub(since_ms)];
+    const fn note(&mut self, since: Instant, now: Now) {
+        self.0 = [self.0[1], now.since(since)];
     }
 
-    fn ms(&self) -> u64 {
+    fn shorter(&self) -> Millis {
         self.0[0].min(self.0[1])
     }
 }
@@ -34,27 +35,27 @@ impl RecentDuration {
 /// What this server has learned about the speed of its surroundings.
 #[derive(Debug, Default)]
 pub(crate) struct FailureDetector {
-    /// The leader whose epoch a timeout has ended here, and when, ms; until this server serves again.
-    suspect: Option<(Sid, u64)>,
+    /// The leader whose epoch a timeout has ended here, and when; until this server serves again.
+    suspect: Option<(Sid, Instant)>,
     /// How many timeouts have led to no quick replacement of the leader.
     needless_timeouts: Backoff,
     /// How many attempts to join a leader have timed out since this server last served.
     pub(crate) failed_joins: Backoff,
-    search_began_ms: u64,
-    /// How long the last search for a leader took, or the shortest round trip since then, ms. A hand-over can come before any
+    search_began_at: Instant,
+    /// How long the last search for a leader took, or the shortest round trip since then. A hand-over can come before any
     /// round trip has been measured.
-    search_ms: u64,
-    /// The end of the flushed log while txns wait for the disk, and since when it has been there, ms.
-    flush: Option<(Zxid, u64)>,
+    search_time: Millis,
+    /// The end of the flushed log while txns wait for the disk, and since when it has been there.
+    flush: Option<(Zxid, Instant)>,
     flushes: RecentDuration,
     /// To the leader and back, or from the leader to its quorum.
     round_trips: RecentDuration,
     /// When this server last left packets unread because its log was too far behind.
-    pub(crate) backlogged_ms: Option<u64>,
+    pub(crate) backlogged_at: Option<Instant>,
     /// How often this server has stepped down because of its disk.
     pub(crate) disk_failures: Backoff,
-    /// The sessions that leaders report as unheard, and since when, ms.
-    unheard: BTreeMap<SessionId, u64>,
+    /// The sessions that leaders report as unheard, and since when.
+    unheard: BTreeMap<SessionId, Instant>,
     /// Whether an election would renew the session of a client that seems dead, and that has ephemerals.
     pub(crate) has_overdue_session: bool,
 }
@@ -62,76 +63,75 @@ pub(crate) struct FailureDetector {
 impl FailureDetector {
     /// The leader, which may be this server, and its quorum have lost each other by a timeout.
     pub(crate) const fn timed_out(&mut self, now: Now, leader: Sid) {
-        self.suspect = Some((leader, now.steady_ms));
+        self.suspect = Some((leader, now.instant));
     }
 
     pub(crate) const fn search_began(&mut self, now: Now) {
-        self.search_began_ms = now.steady_ms;
+        self.search_began_at = now.instant;
     }
 
     pub(crate) const fn search_ended(&mut self, now: Now) {
-        self.search_ms = now.steady_ms.saturating_sub(self.search_began_ms);
+        self.search_time = now.since(self.search_began_at);
     }
 
-    /// A heartbeat or a round of PINGs that began at `sent_ms` was answered.
-    pub(crate) fn note_round_trip(&mut self, sent_ms: u64, now: Now, pauses: &Pauses) {
-        if sent_ms >= pauses.listening_since_ms() {
-            self.round_trips.note(sent_ms, now);
-            self.search_ms = self.search_ms.min(now.steady_ms.saturating_sub(sent_ms));
+    /// A heartbeat or a round of PINGs that began at `sent_at` was answered.
+    pub(crate) fn note_round_trip(&mut self, sent_at: Instant, now: Now, pauses: &Pauses) {
+        if sent_at >= pauses.listening_since() {
+            self.round_trips.note(sent_at, now);
+            self.search_time = self.search_time.min(now.since(sent_at));
         }
     }
 
-    pub(crate) fn round_trip_ms(&self) -> u64 {
-        self.round_trips.ms()
+    pub(crate) fn round_trip(&self) -> Millis {
+        self.round_trips.shorter()
     }
 
-    /// For how long the log has made no progress, ms.
-    pub(crate) fn log_stalled_ms(&self, now: Now) -> u64 {
-        self.flush.map_or(0, |(_, since_ms)| now.steady_ms.saturating_sub(since_ms))
+    /// For how long the log has made no progress.
+    pub(crate) fn log_stalled_for(&self, now: Now) -> Millis {
+        self.flush.map_or(Millis::ZERO, |(_, since)| now.since(since))
     }
 
     /// F4: the leader has not heard of these sessions in its epoch. A live client pings within a third of its timeout.
-    pub(crate) fn note_unheard(&mut self, now: Now, sessions: &[(SessionId, i32)]) {
-        let since_ms = |session| self.unheard.get(session).copied().unwrap_or(now.steady_ms);
-        self.has_overdue_session = sessions
-            .iter()
-            .any(|(session, timeout_ms)| since_ms(session) + u64::from(timeout_ms.unsigned_abs()) / 2 < now.steady_ms);
-        self.unheard = sessions.iter().map(|(session, _)| (*session, since_ms(session))).collect();
+    pub(crate) fn note_unheard(&mut self, now: Now, sessions: &[(SessionId, SessionTimeout)]) {
+        let unheard_since = |session| self.unheard.get(session).copied().unwrap_or(now.instant);
+        self.has_overdue_session =
+            sessions.iter().any(|(session, timeout)| now.since(unheard_since(session)) > timeout.duration() / 2);
+        self.unheard = sessions.iter().map(|(session, _)| (*session, unheard_since(session))).collect();
     }
 }
 
 impl Core {
-    /// How long a serving zkd leader, or its quorum, may be silent at present, ms.
-    pub(crate) fn silence_max_ms(&self) -> u64 {
-        let (detector, sync_ms) = (&self.detector, self.sync_limit_ms());
-        let grown_ms = detector.needless_timeouts.excusing(1).grow(self.peer_timeout_ms(), sync_ms);
-        let election_ms = ELECTION_STEPS * (detector.flushes.ms() + detector.round_trips.ms());
-        if detector.has_overdue_session { sync_ms } else { grown_ms.max(election_ms).min(sync_ms) }
+    /// How long a serving zkd leader, or its quorum, may be silent at present.
+    pub(crate) fn silence_max(&self) -> Millis {
+        let (detector, sync_limit) = (&self.detector, self.sync_limit());
+        let grown = detector.needless_timeouts.excusing(1).grow(self.peer_timeout(), sync_limit);
+        let election_time = ELECTION_STEPS * (detector.flushes.shorter() + detector.round_trips.shorter());
+        if detector.has_overdue_session { sync_limit } else { grown.max(election_time).min(sync_limit) }
     }
 
-    /// A peer that was last heard at `heard_ms` is heard again. Returns until when its silence is no sign of failure, ms.
-    pub(crate) fn excused_until_ms(&self, heard_ms: u64, now: Now) -> u64 {
-        let gap_ms = now.steady_ms.saturating_sub(heard_ms.max(self.pauses.listening_since_ms()));
-        now.steady_ms + (EXCUSE_PER_GAP * gap_ms).min(self.sync_limit_ms())
+    /// A peer that was last heard at `heard_at` is heard again. Returns until when its silence is no sign of failure.
+    pub(crate) fn excused_until(&self, heard_at: Instant, now: Now) -> Instant {
+        let gap = now.since(heard_at.max(self.pauses.listening_since()));
+        now.instant + (EXCUSE_PER_GAP * gap).min(self.sync_limit())
     }
 
-    /// The time for a step of joining a leader, if `usual_ms` is enough on a fast network, ms.
-    pub(crate) fn join_timeout_ms(&self, usual_ms: u64) -> u64 {
-        let network_ms = self.detector.search_ms.max(self.detector.round_trips.ms());
-        let first_ms = usual_ms + (JOIN_PER_SEARCH * network_ms).min(self.sync_limit_ms());
-        self.detector.failed_joins.grow(first_ms, self.init_limit_ms().max(usual_ms))
+    /// The time for a step of joining a leader, if `usual` is enough on a fast network.
+    pub(crate) fn join_timeout(&self, usual: Millis) -> Millis {
+        let network_delay = self.detector.search_time.max(self.detector.round_trips.shorter());
+        let first = usual + (JOIN_PER_SEARCH * network_delay).min(self.sync_limit());
+        self.detector.failed_joins.grow(first, self.init_limit().max(usual))
     }
 
-    /// How long a leader's log may make no progress while its followers commit without it, ms.
-    pub(crate) fn log_stall_max_ms(&self) -> u64 {
-        self.detector.disk_failures.grow(2 * self.sync_limit_ms(), u64::MAX)
+    /// How long a leader's log may make no progress while its followers commit without it.
+    pub(crate) fn log_stall_max(&self) -> Millis {
+        self.detector.disk_failures.grow(2 * self.sync_limit(), Millis::MAX)
     }
 
     /// This server begins to serve under `leader`.
     pub(crate) fn note_leader(&mut self, now: Now, leader: Sid) {
-        let (timeout_ms, detector) = (self.peer_timeout_ms(), &mut self.detector);
-        if detector.suspect.take().is_some_and(|(sid, at_ms)| sid == leader || now.steady_ms > at_ms + timeout_ms) {
-            detector.needless_timeouts.fail(now.steady_ms);
+        let (timeout, detector) = (self.peer_timeout(), &mut self.detector);
+        if detector.suspect.take().is_some_and(|(sid, at)| sid == leader || now.instant > at + timeout) {
+            detector.needless_timeouts.fail(now.instant);
         }
         (detector.failed_joins, detector.has_overdue_session) = (Backoff::NONE, false);
         self.provenance.refusals = Backoff::NONE;
@@ -140,15 +140,15 @@ impl Core {
     /// Times the flushes, and forgets old timeouts. A member calls it after every input.
     pub(crate) fn update_detector(&mut self, now: Now) {
         let (durable, is_synced) = (self.log.durable.zxid(), self.is_log_synced());
-        let (forget_ms, stall_max_ms) = (FORGET_SYNC_LIMITS * self.sync_limit_ms(), self.log_stall_max_ms());
+        let (forget_after, stall_max) = (FORGET_SYNC_LIMITS * self.sync_limit(), self.log_stall_max());
         let detector = &mut self.detector;
-        if let Some((_, since_ms)) = detector.flush.take_if(|(at, _)| *at != durable || is_synced) {
-            detector.flushes.note(since_ms, now);
+        if let Some((_, since)) = detector.flush.take_if(|(at, _)| *at != durable || is_synced) {
+            detector.flushes.note(since, now);
         }
         if !is_synced {
-            detector.flush.get_or_insert((durable, now.steady_ms));
+            detector.flush.get_or_insert((durable, now.instant));
         }
-        detector.needless_timeouts.forget_after(forget_ms, now.steady_ms);
-        detector.disk_failures.forget_after(stall_max_ms.saturating_mul(FORGET_SYNC_LIMITS), now.steady_ms);
+        detector.needless_timeouts.forget_after(forget_after, now.instant);
+        detector.disk_failures.forget_after(FORGET_SYNC_LIMITS * stall_max, now.instant);
     }
 }

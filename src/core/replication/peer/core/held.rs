@@ -13,7 +13,8 @@ use crate::database::pipeline::{ClientConnection, ConnectionPhase, Origin, Write
 use crate::database::session::Heartbeat;
 use crate::events::Event;
 use crate::replication::peer::local_sessions::LocalSessions;
-use crate::wire::ids::{ConnectionId, Epoch, Now, SessionId};
+use crate::time::{Instant, Now, SessionTimeout, earliest};
+use crate::wire::ids::{ConnectionId, Epoch, SessionId};
 use crate::wire::proto::{ErrorCode, OpCode};
 
 /// A connection is held for at most this fraction of its session's timeout. A client pings after a third of it, and has the last
@@ -24,8 +25,8 @@ const TIMEOUT_DIVISOR: u64 = 3;
 #[derive(Debug, Default)]
 pub(crate) struct HeldClients {
     connections: BTreeMap<SessionId, Arc<ClientConnection>>,
-    /// When each connection is closed, ms.
-    deadlines: BTreeSet<(u64, SessionId)>,
+    /// When each connection is closed.
+    deadlines: BTreeSet<(Instant, SessionId)>,
     /// Writes that no leader has seen, oldest first.
     pub(crate) unsent: Vec<WriteRequest>,
     /// The local sessions of the last role.
@@ -33,8 +34,8 @@ pub(crate) struct HeldClients {
     /// Where the clients were served last.
     pub(crate) epoch: Epoch,
     pub(crate) upstream: Upstream,
-    /// That leader has heard of their activity before this time, ms.
-    pub(crate) reported_ms: u64,
+    /// The previous leader has heard of all activity of the held clients before this time.
+    pub(crate) reported_at: Instant,
 }
 
 /// Where the writes of this server's clients go.
@@ -45,9 +46,9 @@ pub(crate) enum Upstream {
     Leader,
     /// Through an observer master to such a leader.
     ObserverMaster,
-    /// To an Apache server or zkd 0.1. It had received everything that was sent until this time, ms, and the sessions that it had
+    /// To an Apache server or zkd 0.1. It had received everything that was sent until this time, and the sessions that it had
     /// expired by then have ended here.
-    Older { reached_ms: u64 },
+    Older { reached_at: Instant },
 }
 
 /// A global session whose connection is held.
@@ -55,9 +56,9 @@ pub(crate) enum Upstream {
 pub(crate) struct HeldSession {
     pub(crate) session: SessionId,
     pub(crate) connection: ConnectionId,
-    pub(crate) timeout_ms: i32,
+    pub(crate) timeout: SessionTimeout,
     /// The timeout that a new leader knows.
-    pub(crate) logged_timeout_ms: i32,
+    pub(crate) logged_timeout: SessionTimeout,
     pub(crate) heartbeat: Arc<Heartbeat>,
 }
 
@@ -71,8 +72,8 @@ impl HeldClients {
     }
 
     /// When [`Core::expire_held`] is due.
-    pub(crate) fn next_deadline(&self) -> Option<u64> {
-        self.deadlines.first().map(|(at_ms, _)| *at_ms)
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.deadlines.first().map(|(at, _)| *at)
     }
 }
 
@@ -98,13 +99,15 @@ impl Core {
     }
 
     fn hold_open_connections(&mut self, now: Now, upstream: Upstream) {
-        let until_ms_max = now.steady_ms + self.sync_limit_ms();
+        let until_max = now.instant + self.sync_limit();
         let (database, held) = (self.database.read(), &mut self.clients.held);
-        let (from_ms, reported_ms) = match upstream {
-            Upstream::Older { reached_ms } => (reached_ms, reached_ms),
-            Upstream::Leader | Upstream::ObserverMaster => (now.steady_ms, database.confirmed_ms().min(now.steady_ms)),
+        let (from, reported_at) = match upstream {
+            Upstream::Older { reached_at } => (reached_at, reached_at),
+            Upstream::Leader | Upstream::ObserverMaster => {
+                (now.instant, earliest(now.instant, database.confirmed_at()))
+            }
         };
-        (held.epoch, held.upstream, held.reported_ms) = (self.role_status.epoch, upstream, reported_ms);
+        (held.epoch, held.upstream, held.reported_at) = (self.role_status.epoch, upstream, reported_at);
         let mut closing = Vec::new();
         for connection in self.clients.connections.iter() {
             let mut state = connection.lock();
@@ -116,9 +119,10 @@ impl Core {
                 // The next leader may not have the claim. The client reconnects, and makes a new one.
                 continue;
             } else if state.is_open() && (database.sessions().contains_key(&session) || is_local()) {
-                let until_ms = from_ms + u64::try_from(state.timeout_ms()).unwrap_or(0) / TIMEOUT_DIVISOR;
-                held.deadlines
-                    .insert((until_ms.min(until_ms_max).min(state.lease_end_ms(database.confirmed_ms())), session));
+                let until = until_max.min(from + state.timeout().duration() / TIMEOUT_DIVISOR);
+                // Without leases all activity counts as confirmed, but the session still ends one timeout after the last.
+                let confirmed_at = database.confirmed_at().unwrap_or(Instant::MAX);
+                held.deadlines.insert((earliest(until, state.lease_end(confirmed_at)), session));
                 held.connections.insert(session, Arc::clone(connection));
                 state.hold();
             }
@@ -164,7 +168,7 @@ impl Core {
 
     /// Closes the connections that were held for too long.
     pub(crate) fn expire_held(&mut self, now: Now) {
-        while let Some(&(_, session)) = self.clients.held.deadlines.first().filter(|(at, _)| *at <= now.steady_ms) {
+        while let Some(&(_, session)) = self.clients.held.deadlines.first().filter(|(at, _)| *at <= now.instant) {
             self.clients.held.deadlines.pop_first();
             self.cut_held(session);
         }
@@ -193,13 +197,13 @@ impl Core {
     pub(crate) fn held_sessions(&self) -> Vec<HeldSession> {
         let database = self.database.read();
         let held = self.clients.held.connections.iter().filter_map(|(&session, connection)| {
-            let (state, logged_timeout_ms) = (connection.lock(), *database.sessions().get(&session)?);
+            let (state, logged_timeout) = (connection.lock(), *database.sessions().get(&session)?);
             let heartbeat = Arc::clone(state.heartbeat().filter(|_| state.is_open())?);
             Some(HeldSession {
                 session,
                 connection: connection.id,
-                timeout_ms: state.timeout_ms(),
-                logged_timeout_ms,
+                timeout: state.timeout(),
+                logged_timeout,
                 heartbeat,
             })
         });
@@ -232,7 +236,7 @@ impl Core {
             if clients.forwarded.has_moved(session) {
                 self.outbox.wake.extend(connection.lock().cut());
             }
-            connection.release(&database, now.steady_ms, &mut self.outbox.wake);
+            connection.release(&database, now.instant, &mut self.outbox.wake);
         }
         clients.forwarded.answer_first(&database, now, &mut self.outbox.wake);
         let is_gone = |write: &mut WriteRequest| !write.connection.lock().is_open();

@@ -12,7 +12,8 @@ use crate::metrics::{AdvancedSummary, BasicSummary, SampleBatch};
 use crate::replication::peer::role_status::Mode;
 use crate::replication::peer::{Output, TxnRecord};
 use crate::replication::zab::{History, LoggedTxn};
-use crate::wire::ids::{Now, Sid, Zxid};
+use crate::time::{Millis, Now, WallTime};
+use crate::wire::ids::{Sid, Zxid};
 use crate::wire::txn::TxnHeader;
 
 /// The end of the transaction log.
@@ -81,7 +82,7 @@ impl Core {
         let in_flight = self.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= before);
         let mut ages = SampleBatch::new(&self.config.metrics, &[AdvancedSummary::proposal_ack_creation_latency]);
         for (zxid, txn) in applied.chain(in_flight).take_while(|(zxid, _)| *zxid <= upto) {
-            ages.extend(age_ms(now, txn));
+            ages.extend(txn_age(now, txn).map(|age| age.0));
             if self.role_status.mode == Mode::Leader {
                 self.observe_ack(now, self.me(), zxid);
             }
@@ -102,8 +103,8 @@ impl Core {
         // If a quorum has acknowledged it before, it is applied already.
         let applied = self.log.history.back_from(zxid).next().filter(|(of, _)| *of == zxid).map(|(_, txn)| txn);
         let txn = applied.or_else(|| self.log.in_flight.txns().find(|(of, _)| *of == zxid).map(|(_, txn)| txn));
-        if let Some(age_ms) = txn.and_then(|txn| age_ms(now, txn)) {
-            self.config.metrics.learners.of(server).ack_latency.add(age_ms);
+        if let Some(age) = txn.and_then(|txn| txn_age(now, txn)) {
+            self.config.metrics.learners.of(server).ack_latency.add(age.0);
         }
     }
 
@@ -127,8 +128,8 @@ impl Core {
         let history = &mut self.log.history;
         let metrics = &self.config.metrics;
         let mut ages = SampleBatch::new(metrics, latencies);
-        let keep = move |zxid, body: Bytes, time_ms| {
-            ages.extend(ms_since(now, time_ms));
+        let keep = move |zxid, body: Bytes, proposed_at| {
+            ages.extend(now.wall.checked_since(proposed_at).map(|age| age.0));
             if keeps {
                 history.push(zxid, body);
             }
@@ -186,11 +187,7 @@ impl Core {
 }
 
 /// The age of a txn. `None` if it comes from the future, because the clocks of two servers differ.
-pub(crate) fn age_ms(now: Now, txn: &[u8]) -> Option<u64> {
+pub(crate) fn txn_age(now: Now, txn: &[u8]) -> Option<Millis> {
     let (_, TxnHeader { time_ms, .. }) = TxnHeader::decode(txn).ok()?;
-    ms_since(now, time_ms)
-}
-
-fn ms_since(now: Now, time_ms: i64) -> Option<u64> {
-    u64::try_from(now.wall_ms.checked_sub(time_ms)?).ok()
+    now.wall.checked_since(WallTime::from_unix_millis(time_ms))
 }

@@ -16,7 +16,8 @@ use crate::replication::zab::{
     Ensemble, EnsembleRecord, EpochHistory, HistoryState, Membership, Notification, PeerFeatures, Quorums,
     reconfiguration,
 };
-use crate::wire::ids::{Now, Sid, Zxid};
+use crate::time::Now;
+use crate::wire::ids::{Sid, Zxid};
 use crate::wire::path::CONFIG;
 
 const UNSTORED_EPOCH: &str = "this server is a voter in its database and an observer with syncEnabled=false in its \
@@ -341,7 +342,7 @@ impl Core {
         let mut database = self.database.write();
         let known = database.tree().find(CONFIG).map_or(0, |znode| znode.stored_stat().mzxid);
         if !self.config.settings.reconfig || version == 0 || known < version || is_edited {
-            database.publish_config(&members.text(), version, now.wall_ms);
+            database.publish_config(&members.text(), version, now.wall);
         }
     }
 

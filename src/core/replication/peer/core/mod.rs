@@ -21,7 +21,7 @@ use std::sync::Arc;
 pub(super) use self::clients::is_claim;
 pub use self::data_limit::VoterTooSmall;
 pub(super) use self::held::{HeldSession, Upstream};
-pub(super) use self::log::age_ms;
+pub(super) use self::log::txn_age;
 pub use self::oracle::OracleAnswer;
 pub use self::repair::RepairState;
 
@@ -44,12 +44,13 @@ use crate::config::QuorumConfig;
 use crate::database::pipeline::SharedDatabase;
 use crate::database::storage::epochs::{EpochFile, Epochs};
 use crate::replication::zab::{History, MemberCard, MoveRequest};
-use crate::wire::ids::{Epoch, LinkId, Now, SessionId, Sid};
+use crate::time::{Millis, Now};
+use crate::wire::ids::{Epoch, LinkId, SessionId, Sid};
 
 /// A leader that could not be joined is avoided for at least this multiple of the wait for a better vote.
 const AVOID_FINALIZE_WAITS: u64 = 5;
-/// The longest interval between heartbeats, ms.
-const HEARTBEAT_MAX_MS: u64 = 250;
+/// The longest interval between heartbeats.
+const HEARTBEAT_MAX: Millis = Millis(250);
 /// At least this many heartbeats fit into `peerTimeoutMs`, and into the shortest session timeout.
 const HEARTBEATS_PER_TIMEOUT: u64 = 6;
 
@@ -100,7 +101,7 @@ impl Core {
                 replayed_txns,
                 config.seed,
             )),
-            clients: ConnectedClients::new(SessionId::first(config.sid, now.wall_ms.unsigned_abs(), origin)),
+            clients: ConnectedClients::new(SessionId::first(config.sid, now.wall.unix_millis().unsigned_abs(), origin)),
             members: Members::new(ensemble.map(|ensemble| ensemble.membership.clone())),
             provenance: Provenance::new(durable.zxid(), record),
             random: fastrand::Rng::with_seed(config.seed),
@@ -145,49 +146,52 @@ impl Core {
         wanted.then(|| self.clients.held.local.take().unwrap_or_else(|| LocalSessions::new(self, false)))
     }
 
-    /// `peerTimeoutMs`: the least that [`Core::silence_max_ms`] can be.
-    pub(super) fn peer_timeout_ms(&self) -> u64 {
-        let limit_ms = |_| self.quorum().peer_timeout_ms.min(self.ticks_ms(self.quorum().sync_limit));
-        self.config.ensemble.as_ref().map_or(HEARTBEATS_PER_TIMEOUT * HEARTBEAT_MAX_MS, limit_ms)
+    /// `peerTimeoutMs`: the least that [`Core::silence_max`] can be.
+    pub(super) fn peer_timeout(&self) -> Millis {
+        if self.config.ensemble.is_none() {
+            return HEARTBEATS_PER_TIMEOUT * HEARTBEAT_MAX;
+        }
+        Millis(self.quorum().peer_timeout_ms).min(self.sync_limit())
     }
 
-    /// The shortest session timeout for which leases are renewed in time, ms.
-    fn shortest_session_ms(&self) -> u64 {
-        u64::try_from(self.config.session_timeouts().min_ms).unwrap_or(0).max(self.config.settings.tick_ms / 4)
+    /// The shortest session timeout for which leases are renewed in time.
+    fn shortest_session_timeout(&self) -> Millis {
+        self.config.session_timeouts().min.duration().max(self.config.settings.tick() / 4)
     }
 
-    /// The interval between heartbeats, ms.
-    pub(super) fn heartbeat_ms(&self) -> u64 {
-        (self.peer_timeout_ms().min(self.shortest_session_ms()) / HEARTBEATS_PER_TIMEOUT).clamp(1, HEARTBEAT_MAX_MS)
+    /// The interval between heartbeats.
+    pub(super) fn heartbeat_interval(&self) -> Millis {
+        (self.peer_timeout().min(self.shortest_session_timeout()) / HEARTBEATS_PER_TIMEOUT)
+            .clamp(Millis(1), HEARTBEAT_MAX)
     }
 
-    /// A server that handles no input for longer than this, although it has asked for ticks, was paused, ms.
-    pub(super) fn input_gap_max_ms(&self) -> u64 {
-        (self.peer_timeout_ms() / 3).clamp(2, 2 * HEARTBEAT_MAX_MS)
+    /// A server that handles no input for longer than this, although it has asked for ticks, was paused.
+    pub(super) fn input_gap_max(&self) -> Millis {
+        (self.peer_timeout() / 3).clamp(Millis(2), 2 * HEARTBEAT_MAX)
     }
 
-    /// How long a leader that could not be joined is passed over, ms: long enough for the others to elect another one.
-    pub(super) fn avoid_ms(&self) -> u64 {
-        self.config.settings.tick_ms.max(AVOID_FINALIZE_WAITS * self.finalize_ms())
+    /// How long a leader that could not be joined is passed over: long enough for the others to elect another one.
+    pub(super) fn avoid_time(&self) -> Millis {
+        self.config.settings.tick().max(AVOID_FINALIZE_WAITS * self.finalize_wait())
     }
 
-    /// How long an election waits for better votes, ms.
-    pub(super) fn finalize_ms(&self) -> u64 {
-        self.config.ensemble.as_ref().map_or(0, |ensemble| ensemble.election.finalize_ms)
+    /// How long an election waits for better votes.
+    pub(super) fn finalize_wait(&self) -> Millis {
+        self.config.ensemble.as_ref().map_or(Millis::ZERO, |ensemble| ensemble.election.finalize_wait)
     }
 
-    pub(super) fn ticks_ms(&self, ticks: u32) -> u64 {
-        self.config.settings.tick_ms * u64::from(ticks)
+    pub(super) fn ticks(&self, ticks: u32) -> Millis {
+        self.config.settings.tick() * u64::from(ticks)
     }
 
-    /// `initLimit`: how long a learner may be silent until it is synchronised (zab.md 2), ms.
-    pub(super) fn init_limit_ms(&self) -> u64 {
-        self.ticks_ms(self.quorum().init_limit)
+    /// `initLimit`: how long a learner may be silent until it is synchronised (zab.md 2).
+    pub(super) fn init_limit(&self) -> Millis {
+        self.ticks(self.quorum().init_limit)
     }
 
-    /// `syncLimit`: how long it may be silent from then on, ms.
-    pub(super) fn sync_limit_ms(&self) -> u64 {
-        self.ticks_ms(self.quorum().sync_limit)
+    /// `syncLimit`: how long it may be silent from then on.
+    pub(super) fn sync_limit(&self) -> Millis {
+        self.ticks(self.quorum().sync_limit)
     }
 
     /// An epoch file is written.
@@ -228,7 +232,7 @@ impl Core {
         let mut database = self.database.write();
         let last = database.last_zxid();
         if serves {
-            database.timeline.resume(last, self.pauses.last_input_ms());
+            database.timeline.resume(last, self.pauses.last_input_at());
         } else {
             database.timeline.interrupt();
         }

@@ -6,7 +6,7 @@
 
 use super::Core;
 use crate::replication::zab::Oracle;
-use crate::wire::ids::Now;
+use crate::time::{Instant, Now};
 
 /// Whether this server may serve without the other voter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,14 +15,14 @@ pub enum OracleAnswer {
     No,
     /// It may.
     Yes {
-        /// When the answer becomes a no, unless it is repeated: steady clock, ms. So an oracle that hangs allows nothing.
-        until_ms: u64,
+        /// When the answer becomes a no, unless it is repeated. So an oracle that hangs allows nothing.
+        until: Instant,
     },
 }
 
 impl OracleAnswer {
-    pub(crate) const fn has_expired(self, now: Now) -> bool {
-        matches!(self, Self::Yes { until_ms } if until_ms <= now.steady_ms)
+    pub(crate) fn has_expired(self, now: Now) -> bool {
+        matches!(self, Self::Yes { until } if until <= now.instant)
     }
 }
 

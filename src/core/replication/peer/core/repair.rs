@@ -12,10 +12,11 @@ use crate::database::storage::repair::{Damage, RepairCause, RepairHistory, Repai
 use crate::replication::peer::Output;
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::zab::HistoryState;
-use crate::wire::ids::{Now, Zxid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::Zxid;
 
-/// How long `zkd status` mentions a repair after its end, ms.
-const REPORTED_MS: u64 = 600_000;
+/// How long `zkd status` mentions a repair after its end.
+const REPORTED_FOR: Millis = Millis(600_000);
 
 /// What a member knows about repairs when it starts.
 #[derive(Debug, Default)]
@@ -49,8 +50,8 @@ pub(crate) struct Repairs {
     stage: Option<RepairStage>,
     /// What the damaged files show, until a leader's database has replaced them.
     pub(super) remains: Option<Remains>,
-    /// Until when the last repair is reported, ms.
-    reported_until_ms: u64,
+    /// Until when the last repair is reported.
+    reported_until: Option<Instant>,
 }
 
 impl Core {
@@ -93,7 +94,7 @@ impl Core {
     /// R5: a quorum of other voters agrees on a tree that is not this server's. Ends the role if this server may repair itself.
     pub(crate) fn tree_is_outvoted(&mut self, now: Now, zxid: Zxid) -> Outcome {
         let was_known = self.config.metrics.repair.is_outvoted.swap(true, Relaxed);
-        if self.repairs.is_enabled && self.repairs.history.allows(RepairCause::Digest, now.wall_ms) {
+        if self.repairs.is_enabled && self.repairs.history.allows(RepairCause::Digest, now.wall) {
             let reason = format!("the digest of its tree at {zxid} differs from that of a quorum");
             self.await_repair(Some(RepairCause::Digest), &reason);
             return Err(Leave::because(reason));
@@ -112,7 +113,7 @@ impl Core {
     /// R4: a leader with a quorum is found, and this server is about to change its files.
     pub(crate) fn begin_repair(&mut self, now: Now) {
         let Some(RepairStage::AwaitingLeader(cause)) = self.repairs.stage else { return };
-        cause.into_iter().for_each(|cause| self.repairs.history.note(cause, now.wall_ms));
+        cause.into_iter().for_each(|cause| self.repairs.history.note(cause, now.wall));
         self.repairs.stage = Some(RepairStage::AwaitingDatabase);
         self.outbox.after_log(Output::Repair(RepairStep::Begin(self.repairs.history.clone(), self.epochs.accepted)));
     }
@@ -131,7 +132,7 @@ impl Core {
         assert!(stage == RepairStage::Installing, "a repair ends without a leader's database: {stage:?}");
         self.outbox.after_log(Output::Repair(RepairStep::Finish));
         warn!("this server has repaired itself with the leader's database; check its disk and memory");
-        self.repairs.reported_until_ms = now.steady_ms + REPORTED_MS;
+        self.repairs.reported_until = Some(now.instant + REPORTED_FOR);
         self.config.metrics.repair.finished();
         self.report_repairs(now);
     }
@@ -139,8 +140,8 @@ impl Core {
     /// Updates what reports show of earlier repairs.
     pub(crate) fn report_repairs(&self, now: Now) {
         let metrics = &self.config.metrics.repair;
-        metrics.repairs_in_last_day.store(self.repairs.history.in_last_day(now.wall_ms) as u64, Relaxed);
-        metrics.is_just_repaired.store(now.steady_ms < self.repairs.reported_until_ms, Relaxed);
+        metrics.repairs_in_last_day.store(self.repairs.history.in_last_day(now.wall) as u64, Relaxed);
+        metrics.is_just_repaired.store(self.repairs.reported_until.is_some_and(|until| now.instant < until), Relaxed);
     }
 
     /// Writes the epoch files and `ensembleRecord` again, if this server serves in an epoch.

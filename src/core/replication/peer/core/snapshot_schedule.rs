@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::Core;
 use crate::config::Config;
 use crate::replication::zab::HistoryState;
+use crate::time::{Instant, Millis};
 use crate::wire::ids::Zxid;
 
 /// When to write snapshots (ST-11). `None` for a key that is not set: then the size of the tree matters as well.
@@ -31,10 +32,10 @@ impl SnapshotConfig {
 const DEFAULT_TXNS: u64 = 100_000;
 const DEFAULT_BYTES: u64 = 4 << 30;
 /// The share of the snapshot's size that the log must reach, in thousandths. It is smaller once no txn has arrived for
-/// [`QUIET_MS`]: then a snapshot probably delays no write, and it shortens the next start after a bulk load.
+/// [`QUIET_AFTER`]: then a snapshot probably delays no write, and it shortens the next start after a bulk load.
 const BUSY_SHARE: Range<u64> = 375..440;
 const QUIET_SHARE: Range<u64> = 250..310;
-const QUIET_MS: u64 = 1000;
+const QUIET_AFTER: Millis = Millis(1000);
 
 /// Counts txns and bytes until the next snapshot. A part of each limit is random, so that servers do not write their snapshots
 /// at the same time.
@@ -61,8 +62,8 @@ pub(super) struct SnapshotSchedule {
 enum LogActivity {
     /// The current input has logged a txn.
     Logging,
-    /// The time of the last txn, ms.
-    LastAt(u64),
+    /// The time of the last txn.
+    LastAt(Instant),
     Quiet,
 }
 
@@ -119,19 +120,19 @@ impl SnapshotSchedule {
     }
 
     /// Notes the time, after each input.
-    pub(super) const fn note_time(&mut self, now_ms: u64) {
+    pub(super) fn note_time(&mut self, now: Instant) {
         self.activity = match self.activity {
-            LogActivity::Logging => LogActivity::LastAt(now_ms),
-            LogActivity::LastAt(at_ms) if now_ms >= at_ms + QUIET_MS => LogActivity::Quiet,
+            LogActivity::Logging => LogActivity::LastAt(now),
+            LogActivity::LastAt(at) if now >= at + QUIET_AFTER => LogActivity::Quiet,
             unchanged => unchanged,
         };
     }
 
     /// When a snapshot becomes due if no txn is logged until then.
-    pub(super) const fn next_deadline(&self) -> Option<u64> {
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
         match self.activity {
-            LogActivity::LastAt(at_ms) if self.config.txns.is_none() && self.is_due_at(self.quiet_share) => {
-                Some(at_ms + QUIET_MS)
+            LogActivity::LastAt(at) if self.config.txns.is_none() && self.is_due_at(self.quiet_share) => {
+                Some(at + QUIET_AFTER)
             }
             _ => None,
         }
@@ -226,10 +227,13 @@ mod tests {
             for _ in 0..logged_mib << 10 {
                 schedule.logged(1 << 10);
             }
-            schedule.note_time(5000);
-            schedule.note_time(5999);
-            assert_eq!((schedule.is_due(), schedule.next_deadline()), (false, is_due.then_some(6000)));
-            schedule.note_time(6000);
+            schedule.note_time(Instant::from_millis(5000));
+            schedule.note_time(Instant::from_millis(5999));
+            assert_eq!(
+                (schedule.is_due(), schedule.next_deadline()),
+                (false, is_due.then_some(Instant::from_millis(6000)))
+            );
+            schedule.note_time(Instant::from_millis(6000));
             assert_eq!((schedule.is_due(), schedule.next_deadline()), (is_due, None));
             schedule.logged(1);
             assert!(!schedule.is_due());

@@ -11,7 +11,8 @@ use crate::database::storage::Durable;
 use crate::replication::peer::role_status::Mode;
 use crate::replication::peer::{Output, ReloadedDatabase, SnapshotStart};
 use crate::replication::zab::{HistoryState, LoggedTxn};
-use crate::wire::ids::{LinkId, Now, Zxid};
+use crate::time::{Instant, Now};
+use crate::wire::ids::{LinkId, Zxid};
 
 /// A database that has replaced this server's, and is being written to disk.
 #[derive(Debug)]
@@ -44,12 +45,12 @@ impl Snapshots {
     }
 
     /// Notes the time, after each input.
-    pub(crate) const fn note_time(&mut self, now: Now) {
-        self.schedule.note_time(now.steady_ms);
+    pub(crate) fn note_time(&mut self, now: Now) {
+        self.schedule.note_time(now.instant);
     }
 
     /// When a snapshot becomes due without another txn.
-    pub(crate) const fn next_deadline(&self) -> Option<u64> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.schedule.next_deadline()
     }
 

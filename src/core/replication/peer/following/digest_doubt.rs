@@ -6,10 +6,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::Outcome;
 use crate::replication::zab::{DigestMessage, Packet};
-use crate::wire::ids::{Now, Zxid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::Zxid;
 
-/// How often a learner repeats its doubt while digests differ, ms.
-const REPEAT_MS: u64 = 5000;
+/// How often a learner repeats its doubt while digests differ.
+const REPEAT_INTERVAL: Millis = Millis(5000);
 
 /// Watches the digests of a learner that serves.
 #[derive(Debug)]
@@ -19,20 +20,25 @@ pub(super) struct DigestDoubt {
     /// The number of mismatches, and the last txn, when they were last checked.
     mismatches: u64,
     checked: Zxid,
-    not_before_ms: u64,
+    not_before: Instant,
 }
 
 impl DigestDoubt {
     pub(super) fn new(core: &Core, can_ask: bool) -> Self {
         core.config.metrics.repair.digests_differ.store(false, Relaxed);
         let database = core.database.read();
-        Self { can_ask, mismatches: database.digests().mismatches, checked: database.last_zxid(), not_before_ms: 0 }
+        Self {
+            can_ask,
+            mismatches: database.digests().mismatches,
+            checked: database.last_zxid(),
+            not_before: Instant::ORIGIN,
+        }
     }
 
     /// Tells the leader if digests have differed since the last time.
     pub(super) fn tick(&mut self, core: &mut Core, now: Now) {
         let database = core.database.read();
-        if now.steady_ms < self.not_before_ms || database.last_zxid() == self.checked {
+        if now.instant < self.not_before || database.last_zxid() == self.checked {
             return;
         }
         self.checked = database.last_zxid();
@@ -44,7 +50,7 @@ impl DigestDoubt {
         drop(database);
         core.config.metrics.repair.digests_differ.store(differs, Relaxed);
         if self.can_ask && (differs || has_never_matched) {
-            self.not_before_ms = now.steady_ms + REPEAT_MS;
+            self.not_before = now.instant + REPEAT_INTERVAL;
             core.outbox.send_to_leader(&Packet::Digest(DigestMessage::Doubt));
         }
     }

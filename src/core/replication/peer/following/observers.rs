@@ -16,7 +16,8 @@ use super::super::{LearnerPort, Output};
 use crate::events::Event;
 use crate::metrics::Counter;
 use crate::replication::zab::{LearnerInfo, LearnerRequest, LoggedTxn, MoveMessage, Packet, PeerFeatures};
-use crate::wire::ids::{LinkId, Now, SessionId, Sid, Zxid};
+use crate::time::{Instant, Now, SessionTimeout};
+use crate::wire::ids::{LinkId, SessionId, Sid, Zxid};
 use crate::wire::proto::OpCode;
 
 /// The observers that learn from this server.
@@ -27,13 +28,13 @@ pub(crate) struct Observers {
     learners: LearnerHandlers,
     /// The last txn that was sent to the observers.
     passed_on: Zxid,
-    ping_at_ms: u64,
+    ping_at: Instant,
     /// What the leader can do. The observers' writes and heartbeats depend on it.
     leader: PeerFeatures,
-    /// Heartbeats of observers, each with the time of its arrival, ms. They are answered when a later one of this server is.
-    heartbeats: VecDeque<(u64, LinkId, Packet)>,
-    /// The sessions of which observers have heard since the last PING to the leader, with their timeouts, ms.
-    heard: BTreeMap<SessionId, i32>,
+    /// Heartbeats of observers, each with the time of its arrival. They are answered when a later one of this server is.
+    heartbeats: VecDeque<(Instant, LinkId, Packet)>,
+    /// The sessions of which observers have heard since the last PING to the leader, with their timeouts.
+    heard: BTreeMap<SessionId, SessionTimeout>,
     /// Where each session's client last connected.
     ///
     /// The leader attributes all these sessions to this server. So only this server can notice that a session has moved from
@@ -69,7 +70,7 @@ impl Observers {
             epoch,
             learners: LearnerHandlers::new(),
             passed_on: Zxid::ZERO,
-            ping_at_ms: now.steady_ms,
+            ping_at: now.instant,
             leader,
             heartbeats: VecDeque::new(),
             heard: BTreeMap::new(),
@@ -84,13 +85,13 @@ impl Observers {
 
     pub(crate) fn connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
         core.outbox.learner_connected(link);
-        self.learners.insert(link, LearnerHandler::new(link, now.steady_ms));
+        self.learners.insert(link, LearnerHandler::new(link, now.instant));
     }
 
     /// An observer has received more of its snapshot.
     pub(crate) fn snapshot_progress(&mut self, now: Now, link: LinkId) {
         if let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < LearnerStage::Synced) {
-            learner.heard_ms = now.steady_ms;
+            learner.heard_at = now.instant;
         }
     }
 
@@ -120,7 +121,7 @@ impl Observers {
         core.report_status(RoleStatus { learners, ..core.role_status.clone() });
     }
 
-    /// Packets from an observer. Returns the sessions, with their timeouts in ms, with which clients have moved to the
+    /// Packets from an observer. Returns the sessions, with their timeouts, with which clients have moved to the
     /// observer: the leader has to say whether they are valid.
     pub(super) fn packets(
         &mut self,
@@ -128,10 +129,10 @@ impl Observers {
         now: Now,
         link: LinkId,
         packets: Vec<Packet>,
-    ) -> Vec<(SessionId, i32)> {
+    ) -> Vec<(SessionId, SessionTimeout)> {
         let mut wanted = Vec::new();
         if let Some(learner) = self.learners.get_mut(&link) {
-            learner.heard_ms = now.steady_ms;
+            learner.heard_at = now.instant;
         }
         for packet in packets {
             let Some(learner) = self.learners.get_mut(&link) else { break };
@@ -150,11 +151,11 @@ impl Observers {
                     sample_syncs(&self.learners, core, method);
                     self.report_status(core);
                 }
-                (LearnerStage::Serving, Packet::Revalidate { session, timeout_ms }) => {
+                (LearnerStage::Serving, Packet::Revalidate { session, timeout }) => {
                     core.config.metrics.count(Counter::revalidate_count, 1);
                     // The client is there now. Requests that it has sent elsewhere come too late.
                     self.locations.insert(session, Location::new(Some(link)));
-                    wanted.push((session, timeout_ms));
+                    wanted.push((session, timeout));
                 }
                 (LearnerStage::Serving, packet) => self.request(core, now, link, packet),
                 (_, packet) => {
@@ -217,9 +218,9 @@ impl Observers {
         self.reject(core, rejected);
     }
 
-    /// The leader has answered the heartbeat that this server sent at `sent_ms`.
-    pub(super) fn answer_heartbeats(&mut self, core: &mut Core, sent_ms: u64) {
-        while let Some((_, link, heartbeat)) = self.heartbeats.pop_front_if(|(arrived_ms, ..)| *arrived_ms < sent_ms) {
+    /// The leader has answered the heartbeat that this server sent at `sent_at`.
+    pub(super) fn answer_heartbeats(&mut self, core: &mut Core, sent_at: Instant) {
+        while let Some((_, link, heartbeat)) = self.heartbeats.pop_front_if(|(arrived_at, ..)| *arrived_at < sent_at) {
             core.outbox.send_to_learner(link, &heartbeat);
         }
     }
@@ -241,9 +242,7 @@ impl Observers {
         match packet {
             Packet::Request(_) if core.stopping => {}
             Packet::Request(request) => self.forward(core, link, request),
-            Packet::Heartbeat(_) if self.leader.has_leases() => {
-                self.heartbeats.push_back((now.steady_ms, link, packet))
-            }
+            Packet::Heartbeat(_) if self.leader.has_leases() => self.heartbeats.push_back((now.instant, link, packet)),
             Packet::LastWrites => core.outbox.send_to_learner(link, &packet),
             Packet::Cards(_) | Packet::Move(MoveMessage::Request(_)) if self.leader.has_cards() => {
                 core.outbox.send_to_leader(&packet)
@@ -314,7 +313,7 @@ impl Observers {
     }
 
     /// Takes the sessions of which observers have heard since the last call.
-    pub(super) fn heard(&mut self) -> BTreeMap<SessionId, i32> {
+    pub(super) fn heard(&mut self) -> BTreeMap<SessionId, SessionTimeout> {
         std::mem::take(&mut self.heard)
     }
 
@@ -339,13 +338,13 @@ impl Observers {
     }
 
     pub(super) fn tick(&mut self, core: &mut Core, now: Now) {
-        if now.steady_ms < self.ping_at_ms {
+        if now.instant < self.ping_at {
             return;
         }
-        self.ping_at_ms = now.steady_ms + core.heartbeat_ms();
+        self.ping_at = now.instant + core.heartbeat_interval();
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {
-            late.extend(learner.late(core, now.steady_ms).map(|reason| (*link, reason)));
+            late.extend(learner.late(core, now.instant).map(|reason| (*link, reason)));
             if learner.is_forwarded_to() {
                 core.outbox.send_to_learner(*link, &Packet::Ping(self.passed_on));
             }
@@ -354,7 +353,7 @@ impl Observers {
     }
 
     /// When [`Observers::tick`] is due.
-    pub(super) fn next_deadline(&self) -> Option<u64> {
-        (!self.learners.is_empty()).then_some(self.ping_at_ms)
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        (!self.learners.is_empty()).then_some(self.ping_at)
     }
 }

@@ -11,14 +11,14 @@ use super::observers::Observers;
 use super::synchronisation::check_txn;
 use super::{Learner, LearnerPhase};
 use crate::database::pipeline::{ClientConnection, Origin, SessionRequest, SyncOutcome, WriteRequest};
-use crate::database::session::NO_LEASES;
 use crate::database::storage::log_files::follows;
 use crate::metrics::{AdvancedSummary, Counter, Metrics, SampleBatch};
 use crate::replication::peer::clients::Clients;
-use crate::replication::peer::core::{Core, Upstream, age_ms};
+use crate::replication::peer::core::{Core, Upstream, txn_age};
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::zab::{LearnerRequest, MoveMessage, Packet, PeerFeatures};
-use crate::wire::ids::{Epoch, Now, SessionId, Zxid};
+use crate::time::{Instant, Now};
+use crate::wire::ids::{Epoch, SessionId, Zxid};
 
 /// A learner that serves clients.
 #[derive(Debug)]
@@ -35,13 +35,13 @@ pub(super) struct Serving {
     pub(super) observers: Option<Observers>,
     /// What the leader can do. With leases, it also sends something several times in `peerTimeoutMs`.
     pub(super) leader: PeerFeatures,
-    /// When the sync was sent after which the held clients are served again, ms.
-    barrier_ms: Option<u64>,
+    /// When the sync was sent after which the held clients are served again.
+    barrier_sent_at: Option<Instant>,
     /// The last txn that the leader has named in EXPIRING. Observers that learn from this server get no lease before its commit.
     last_expiry: Zxid,
     digest_doubt: DigestDoubt,
     /// When this server tells the leader next that it is there, even while its disk is behind and it reads no pings.
-    speak_at_ms: u64,
+    speak_at: Instant,
 }
 
 impl Serving {
@@ -54,11 +54,11 @@ impl Serving {
         is_direct: bool,
     ) -> Self {
         let upstream = match (leader.has_leases(), is_direct) {
-            (false, _) => Upstream::Older { reached_ms: now.steady_ms },
+            (false, _) => Upstream::Older { reached_at: now.instant },
             (true, false) => Upstream::ObserverMaster,
             (true, true) => Upstream::Leader,
         };
-        core.database.read().confirm(if leader.has_leases() { 0 } else { NO_LEASES });
+        core.database.read().confirm(if leader.has_leases() { Some(Instant::ORIGIN) } else { None });
         core.fit_data_limit_to_tree();
         for packet in [core.data_limits(), core.known_cards()].iter().flatten().filter(|_| leader.has_cards()) {
             core.outbox.send_to_leader(packet);
@@ -71,10 +71,10 @@ impl Serving {
             clients: Clients::new(core, upstream),
             observers: None,
             leader,
-            barrier_ms: None,
+            barrier_sent_at: None,
             last_expiry: Zxid::ZERO,
             digest_doubt: DigestDoubt::new(core, upstream == Upstream::Leader),
-            speak_at_ms: now.steady_ms + core.heartbeat_ms(),
+            speak_at: now.instant + core.heartbeat_interval(),
         }
     }
 
@@ -154,26 +154,26 @@ impl Serving {
 
     /// Tells the leader that this server is there, and which sessions it has heard of.
     fn send_pong(&mut self, core: &mut Core, now: Now, zxid: Zxid) {
-        self.speak_at_ms = now.steady_ms + core.heartbeat_ms();
+        self.speak_at = now.instant + core.heartbeat_interval();
         self.digest_doubt.tick(core, now);
         let mut sessions = self.clients.heard(core, now);
         sessions.extend(self.observers.iter_mut().flat_map(Observers::heard));
         core.outbox.report_sessions(zxid, sessions);
         if self.leader.has_leases() {
-            core.outbox.send_to_leader(&Packet::Heartbeat(now.steady_ms));
+            core.outbox.send_to_leader(&Packet::Heartbeat(now.instant.as_millis()));
             core.cut_unleased(now);
         }
     }
 
-    /// The leader has answered the heartbeat of `sent_ms`, so it knows of all activity before that.
-    fn heartbeat_answered(&mut self, core: &mut Core, now: Now, sent_ms: u64) {
+    /// The leader has answered the heartbeat of `sent_at`, so it knows of all activity before that.
+    fn heartbeat_answered(&mut self, core: &mut Core, now: Now, sent_at: Instant) {
         // Sessions that the leader had expired by then must not get a new lease.
         self.apply(core, now);
-        let sent_ms = sent_ms.min(now.steady_ms);
-        core.detector.note_round_trip(sent_ms, now, &core.pauses);
-        core.database.read().confirm(sent_ms);
+        let sent_at = sent_at.min(now.instant);
+        core.detector.note_round_trip(sent_at, now, &core.pauses);
+        core.database.read().confirm(Some(sent_at));
         if let Some(observers) = self.observers.as_mut().filter(|_| self.last_expiry <= core.log.committed) {
-            observers.answer_heartbeats(core, sent_ms);
+            observers.answer_heartbeats(core, sent_at);
         }
     }
 
@@ -199,15 +199,15 @@ impl Serving {
             let sessions = self.clients.heard(core, now);
             core.outbox.report_sessions(core.log.last, sessions);
             core.outbox.send_to_leader(&Packet::Request(LearnerRequest::barrier()));
-            self.barrier_ms = Some(now.steady_ms);
+            self.barrier_sent_at = Some(now.instant);
         }
     }
 
     /// The leader has responded to the oldest SYNC.
     fn synced(&mut self, core: &mut Core, now: Now) -> Outcome {
-        if let Some(sent_ms) = self.barrier_ms.take() {
-            let confirmed_ms = core.database.read().confirmed_ms().max(sent_ms);
-            core.database.read().confirm(confirmed_ms);
+        if let Some(sent_at) = self.barrier_sent_at.take() {
+            let confirmed_at = core.database.read().confirmed_at().map(|confirmed| confirmed.max(sent_at));
+            core.database.read().confirm(confirmed_at);
             let writes = core.resume_clients(now);
             self.writes(core, now, writes);
             return Ok(());
@@ -216,7 +216,7 @@ impl Serving {
         match synced {
             SyncOutcome::Answered => {}
             SyncOutcome::Relayed(link) => core.outbox.send_to_learner(link, &Packet::Sync),
-            SyncOutcome::Probe(sent_ms) => self.clients.probe_answered(core, now, sent_ms),
+            SyncOutcome::Probe(sent_at) => self.clients.probe_answered(core, now, sent_at),
             SyncOutcome::OutOfTurn => {
                 let oldest = core.clients.forwarded.oldest();
                 return Err(Leave::because(format!("the leader responded to a sync out of order: {oldest} is older")));
@@ -254,7 +254,7 @@ impl Serving {
         if let Some(observers) = &mut self.observers {
             observers.tick(core, now);
         }
-        if self.speaks() && now.steady_ms >= self.speak_at_ms {
+        if self.speaks() && now.instant >= self.speak_at {
             self.send_pong(core, now, core.log.last);
         }
     }
@@ -265,9 +265,9 @@ impl Serving {
     }
 
     /// When [`Serving::tick`] is due.
-    pub(super) fn next_deadline(&self, core: &Core) -> Option<u64> {
+    pub(super) fn next_deadline(&self, core: &Core) -> Option<Instant> {
         let observers = self.observers.as_ref().and_then(Observers::next_deadline);
-        let speaks = self.speaks().then_some(self.speak_at_ms);
+        let speaks = self.speaks().then_some(self.speak_at);
         [observers, self.clients.next_deadline(core), speaks].into_iter().flatten().min()
     }
 }
@@ -311,7 +311,7 @@ impl Learner {
         match packet {
             Packet::Proposal { zxid, txn } => {
                 received.proposals += 1;
-                received.ages.extend(age_ms(now, &txn));
+                received.ages.extend(txn_age(now, &txn).map(|age| age.0));
                 serving.check_order(core, zxid)?;
                 check_txn(core, &txn, zxid)?;
                 serving.log(core, zxid, txn);
@@ -343,7 +343,7 @@ impl Learner {
                 serving.send_pong(core, now, zxid);
                 serving.clients.probe(core, now);
             }
-            Packet::Heartbeat(sent_ms) => serving.heartbeat_answered(core, now, sent_ms),
+            Packet::Heartbeat(sent) => serving.heartbeat_answered(core, now, Instant::from_millis(sent)),
             Packet::Expiring(zxid, session) => {
                 serving.last_expiry = serving.last_expiry.max(zxid);
                 serving.clients.close_old(core, session);

@@ -20,7 +20,8 @@ use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::role_status::{Mode, RoleStatus};
 use crate::replication::zab::{Ensemble, EpochHistory, EpochStart, HistoryState, LoggedTxn, Packet, reconfiguration};
-use crate::wire::ids::{Epoch, Now, Sid, Zxid};
+use crate::time::Now;
+use crate::wire::ids::{Epoch, Sid, Zxid};
 
 /// What the leader has sent before UPTODATE.
 #[derive(Debug, Default)]
@@ -381,7 +382,7 @@ impl Learner {
             leader: Some(self.dialling.target()),
             elected: Some(self.leader),
             since: core.log.last,
-            since_ms: now.steady_ms,
+            serving_since: now.instant,
             ..RoleStatus::default()
         });
         if core.quorum().observer_master_port.is_some() && !self.is_observer {

@@ -14,7 +14,8 @@ use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::succession::designated_leader;
 use crate::replication::peer::write_coordinator::WriteCoordinator;
 use crate::replication::zab::Packet;
-use crate::wire::ids::{LinkId, Now, SessionId, Sid, Zxid};
+use crate::time::{Instant, Now, earliest};
+use crate::wire::ids::{LinkId, SessionId, Sid, Zxid};
 
 /// A txn is applied as soon as it is committed, so both metrics get its age at that moment.
 const LATENCIES: &[AdvancedSummary] = &[AdvancedSummary::propagation_latency, AdvancedSummary::quorum_ack_latency];
@@ -25,13 +26,13 @@ pub(super) struct Broadcast {
     pub(super) epoch: NewEpoch,
     pub(super) coordinator: WriteCoordinator,
     /// When it began.
-    pub(super) since_ms: u64,
+    pub(super) since: Instant,
     /// The sessions with ephemerals that have not been active since then.
     pub(super) unheard: Vec<SessionId>,
     /// Proposals up to here have been sent to the followers.
     proposed: Zxid,
     /// When this leader checks next whether a quorum follows it.
-    check_at_ms: u64,
+    check_at: Instant,
     pub(super) transfer: Transfer,
     /// Set once the learners are told of another leader, unless this server stops. From then on this leader commits nothing.
     replaced: Option<Replaced>,
@@ -43,7 +44,7 @@ struct Replaced {
     /// The next leader, if this one could choose it.
     successor: Option<Sid>,
     /// How long this leader waits for its followers to leave.
-    until_ms: u64,
+    until: Instant,
 }
 
 impl Broadcast {
@@ -53,23 +54,23 @@ impl Broadcast {
         // A quorum of the previous configurations has joined this epoch, so they can elect nobody with an older history.
         core.write_record(epoch.history.clone(), vec![core.members().clone()]);
         let zxid = epoch.zxid();
-        core.database.read().confirm(epoch.joined_ms);
+        core.database.read().confirm(Some(epoch.joined_at));
         core.log.in_flight.confirm(0);
         Event::Leads { epoch: epoch.number }.report();
         // This may complete a reconfiguration of the last leader, and the new members may not include this server as a voter.
         // The others see that at UPTODATE, and hold an election.
         let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(core.me(), next));
-        let until_ms = now.steady_ms + core.sync_limit_ms();
-        let replaced = (!leads_on).then_some(Replaced { successor: None, until_ms });
+        let until = now.instant + core.sync_limit();
+        let replaced = (!leads_on).then_some(Replaced { successor: None, until });
         core.commit(zxid);
         core.publish_members(now);
         Self {
             coordinator: WriteCoordinator::begin(core, now, zxid),
             epoch,
-            since_ms: now.steady_ms,
+            since: now.instant,
             unheard: core.database.read().tree().ephemeral_sessions().collect(),
             proposed: zxid,
-            check_at_ms: now.steady_ms + core.config.settings.tick_ms,
+            check_at: now.instant + core.config.settings.tick(),
             transfer: Transfer::NotBegun,
             replaced,
         }
@@ -80,20 +81,19 @@ impl Broadcast {
         self.replaced.is_some()
     }
 
-    /// This leader follows `successor` as soon as its quorum has left, and at `until_ms` at the latest.
-    pub(super) const fn replace_by(&mut self, successor: Sid, until_ms: u64) {
-        self.replaced = Some(Replaced { successor: Some(successor), until_ms });
+    /// This leader follows `successor` as soon as its quorum has left, and at `until` at the latest.
+    pub(super) const fn replace_by(&mut self, successor: Sid, until: Instant) {
+        self.replaced = Some(Replaced { successor: Some(successor), until });
     }
 
-    pub(super) fn next_deadline(&self, core: &Core) -> u64 {
-        let replaced_ms = self.replaced.map_or(u64::MAX, |replaced| replaced.until_ms);
-        let own_ms = self.check_at_ms.min(replaced_ms);
-        let other_ms = match &self.transfer {
+    pub(super) fn next_deadline(&self, core: &Core) -> Instant {
+        let own_due = earliest(self.check_at, self.replaced.map(|replaced| replaced.until));
+        let other_due = match &self.transfer {
             Transfer::NotBegun => self.coordinator.next_deadline(core),
-            Transfer::Paused(pause) => Some(pause.until_ms),
+            Transfer::Paused(pause) => Some(pause.until),
             Transfer::Ended => None,
         };
-        other_ms.map_or(own_ms, |at| at.min(own_ms))
+        earliest(own_due, other_due)
     }
 }
 
@@ -196,7 +196,7 @@ impl Leader {
             let successor = designated_leader(&self.learners, core, next);
             leader = successor.unwrap_or(me);
             Event::Replaced { successor: successor.map(|sid| sid.0) }.report();
-            broadcast.replaced = Some(Replaced { successor, until_ms: now.steady_ms + core.sync_limit_ms() });
+            broadcast.replaced = Some(Replaced { successor, until: now.instant + core.sync_limit() });
         }
         let designated = leader.0;
         let commit = |zxid| Packet::CommitAndActivate { zxid, designated };
@@ -244,18 +244,18 @@ impl Leader {
         self.poll_digests(core, now);
     }
 
-    /// Sets the time of the next [`Leader::check_quorum`], ms.
-    pub(super) fn check_quorum_at(&mut self, at_ms: u64) {
-        self.broadcast_mut().into_iter().for_each(|broadcast| broadcast.check_at_ms = at_ms);
+    /// Sets the time of the next [`Leader::check_quorum`].
+    pub(super) fn check_quorum_at(&mut self, at: Instant) {
+        self.broadcast_mut().into_iter().for_each(|broadcast| broadcast.check_at = at);
     }
 
     /// Ends the role if no quorum follows any more (EN-14). A leader that was replaced waits for that, and for a limited time.
     pub(super) fn check_quorum(&mut self, core: &Core, now: Now) -> Outcome {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return Ok(()) };
-        if now.steady_ms < broadcast.check_at_ms && !broadcast.is_replaced() {
+        if now.instant < broadcast.check_at && !broadcast.is_replaced() {
             return Ok(());
         }
-        broadcast.check_at_ms = now.steady_ms + core.config.settings.tick_ms;
+        broadcast.check_at = now.instant + core.config.settings.tick();
         let (replaced, has_handed_over) = (broadcast.replaced, matches!(broadcast.transfer, Transfer::Ended));
         let followers = self.followers(core, now);
         let has_quorum = core.quorums().is_quorum(|sid| sid == core.me() || followers.contains(&sid));
@@ -263,7 +263,7 @@ impl Leader {
         let is_awaited =
             !has_handed_over || self.learners.values().any(|one| one.features.is_zkd() && one.is_serving());
         match replaced {
-            Some(Replaced { until_ms, .. }) if has_quorum && is_awaited && now.steady_ms < until_ms => Ok(()),
+            Some(Replaced { until, .. }) if has_quorum && is_awaited && now.instant < until => Ok(()),
             Some(Replaced { successor: Some(next), .. }) if has_handed_over => {
                 Err(Leave::to(next, None, "it has handed over to"))
             }

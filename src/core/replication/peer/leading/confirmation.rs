@@ -7,14 +7,19 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{Leader, LeaderPhase};
 use crate::database::pipeline::SyncBarrier;
-use crate::database::session::NO_LEASES;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::LearnerHandler;
 use crate::replication::zab::{Oracle, Packet};
-use crate::wire::ids::{LinkId, Now, SessionId, Sid, Zxid};
+use crate::time::{Instant, Now, SessionTimeout};
+use crate::wire::ids::{LinkId, SessionId, Sid, Zxid};
 
 /// A round's number is at least this multiple of the time at which it began, ms. So the number tells that time.
 const ROUNDS_PER_MS: u64 = 1024;
+
+/// When a round began.
+const fn round_began_at(round: u64) -> Instant {
+    Instant::from_millis(round / ROUNDS_PER_MS)
+}
 
 /// The rounds of a leader, and the responses to learners that wait for them.
 #[derive(Debug, Default)]
@@ -85,7 +90,13 @@ impl Leader {
     }
 
     /// A learner reports active sessions. For one that is expiring the report comes too late, and must not extend its lease.
-    pub(super) fn sessions_heard(&mut self, core: &mut Core, now: Now, link: LinkId, sessions: &[(SessionId, i32)]) {
+    pub(super) fn sessions_heard(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        sessions: &[(SessionId, SessionTimeout)],
+    ) {
         let (LeaderPhase::Broadcast(broadcast), Some(learner)) = (&mut self.phase, self.learners.get_mut(&link)) else {
             return;
         };
@@ -105,7 +116,7 @@ impl Leader {
         let round = u64::try_from(!zxid.0).ok().filter(|round| *round <= self.confirmation.round);
         if let (Some(round), Some(learner)) = (round, self.learners.get_mut(&link)) {
             learner.answered_round = learner.answered_round.max(round);
-            self.unleased.reported_ms.extend(learner.sid.map(|sid| (sid, learner.answered_round / ROUNDS_PER_MS)));
+            self.unleased.reported_at.extend(learner.sid.map(|sid| (sid, round_began_at(learner.answered_round))));
             self.confirmation.has_news = true;
         }
     }
@@ -113,7 +124,7 @@ impl Leader {
     /// Begins a round if one is wanted, and sends the responses that no longer have to wait.
     pub(in crate::replication::peer) fn confirm(&mut self, core: &mut Core, now: Now) {
         if std::mem::take(&mut self.confirmation.is_wanted) {
-            self.confirmation.round = (self.confirmation.round + 1).max(now.steady_ms * ROUNDS_PER_MS);
+            self.confirmation.round = (self.confirmation.round + 1).max(now.instant.as_millis() * ROUNDS_PER_MS);
             self.confirmation.has_news = true;
             let ping = self.confirmation.ping();
             // An observer's answer confirms nothing, but shows that its `myid` is in use.
@@ -175,8 +186,8 @@ impl Leader {
         let Some(round) = newest else { return };
         self.confirmation.confirmed = round;
         core.log.in_flight.confirm(round);
-        core.detector.note_round_trip(round / ROUNDS_PER_MS, now, &core.pauses);
+        core.detector.note_round_trip(round_began_at(round), now, &core.pauses);
         let is_only_voter = core.membership().quorums(Oracle::Absent).is_quorum(|sid| sid == me);
-        core.database.read().confirm(if is_only_voter { NO_LEASES } else { round / ROUNDS_PER_MS });
+        core.database.read().confirm(if is_only_voter { None } else { Some(round_began_at(round)) });
     }
 }

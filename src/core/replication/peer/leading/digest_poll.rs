@@ -10,10 +10,11 @@ use super::Leader;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::Outcome;
 use crate::replication::zab::{DigestMessage, Oracle, Packet};
-use crate::wire::ids::{LinkId, Now, Sid, Zxid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::{LinkId, Sid, Zxid};
 
-/// How long a poll is open before another one may replace it, ms.
-const POLL_MS: u64 = 4000;
+/// How long a poll is open before another one may replace it.
+const POLL_TIMEOUT: Millis = Millis(4000);
 
 /// The digests of the servers after one txn.
 #[derive(Debug)]
@@ -22,7 +23,7 @@ struct DigestPoll {
     own: u64,
     /// The answers of the learners that were not told a verdict yet.
     answers: BTreeMap<LinkId, u64>,
-    until_ms: u64,
+    until: Instant,
 }
 
 /// The comparisons of the trees under one leader.
@@ -70,7 +71,7 @@ impl Leader {
 
     /// Asks the learners for their digests, if a server doubts its tree. Everything that is committed must be applied.
     pub(super) fn poll_digests(&mut self, core: &mut Core, now: Now) {
-        if !self.digests.is_due || self.digests.last.as_ref().is_some_and(|poll| now.steady_ms < poll.until_ms) {
+        if !self.digests.is_due || self.digests.last.as_ref().is_some_and(|poll| now.instant < poll.until) {
             return;
         }
         if self.announced.values().any(|upto| *upto > core.log.committed) {
@@ -78,7 +79,7 @@ impl Leader {
         }
         self.digests.is_due = false;
         let (zxid, Some(own)) = (core.log.committed, core.committed_digest()) else { return };
-        self.digests.last = Some(DigestPoll { zxid, own, answers: BTreeMap::new(), until_ms: now.steady_ms + POLL_MS });
+        self.digests.last = Some(DigestPoll { zxid, own, answers: BTreeMap::new(), until: now.instant + POLL_TIMEOUT });
         for learner in self.learners.values().filter(|learner| learner.features.is_zkd() && learner.is_serving()) {
             core.outbox.send_to_learner(learner.link, &Packet::Digest(DigestMessage::Question(zxid)));
         }

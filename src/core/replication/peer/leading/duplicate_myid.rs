@@ -17,11 +17,12 @@ use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::{earlier_connection, sid_of};
 use crate::replication::peer::leave::Outcome;
 use crate::replication::zab::{LearnerInfo, Packet};
-use crate::wire::ids::{LinkId, Now};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::LinkId;
 
-/// How long the earlier connection may be silent before it is closed, ms. If a tick is longer, the tick applies instead. A zkd
+/// How long the earlier connection may be silent before it is closed. If a tick is longer, the tick applies instead. A zkd
 /// server that serves has `peerTimeoutMs`.
-const SILENCE_MAX_MS: u64 = 1000;
+const SILENCE_MAX: Millis = Millis(1000);
 
 /// The learners that wait because an earlier connection has their `myid`.
 pub(super) type Duplicates = BTreeMap<LinkId, Duplicate>;
@@ -30,7 +31,7 @@ pub(super) type Duplicates = BTreeMap<LinkId, Duplicate>;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Duplicate {
     pub(super) info: LearnerInfo,
-    since_ms: u64,
+    since: Instant,
     /// The first round of PINGs since then. `None` once the earlier connection has answered it.
     round: Option<u64>,
 }
@@ -62,25 +63,25 @@ impl Leader {
                 "a server with the same myid has connected from the address in its server.N entry",
             );
         }
-        let later = Duplicate { info, since_ms: now.steady_ms, round: Some(self.confirmation.request()) };
+        let later = Duplicate { info, since: now.instant, round: Some(self.confirmation.request()) };
         self.duplicates.insert(link, later);
         Ok(())
     }
 
     /// Admits the learners that have waited long enough, and warns of two servers with one `myid`.
     pub(super) fn admit_duplicates(&mut self, core: &mut Core, now: Now) -> Outcome {
-        let timeout_ms = core.config.settings.tick_ms.max(SILENCE_MAX_MS);
+        let timeout = core.config.settings.tick().max(SILENCE_MAX);
         for link in self.duplicates.keys().copied().collect::<Vec<_>>() {
             let Some(later) = self.duplicates.get(&link).copied() else { continue };
             if let Some(earlier) = self.earlier(link, later.info) {
-                let heard_ms = self.learners.get(&earlier).map_or(0, |learner| learner.heard_ms);
-                let until_ms = match self.learners.get(&earlier) {
+                let heard_at = self.learners.get(&earlier).map_or(Instant::ORIGIN, |learner| learner.heard_at);
+                let until = match self.learners.get(&earlier) {
                     Some(earlier) if earlier.features.is_zkd() && earlier.is_serving() => {
-                        heard_ms.max(core.pauses.listening_since_ms()) + core.peer_timeout_ms()
+                        heard_at.max(core.pauses.listening_since()) + core.peer_timeout()
                     }
-                    Some(_) | None => later.since_ms.max(heard_ms) + timeout_ms,
+                    Some(_) | None => later.since.max(heard_at) + timeout,
                 };
-                if now.steady_ms <= until_ms {
+                if now.instant <= until {
                     self.report_if_proven(core, link, earlier, later);
                     continue;
                 }
@@ -88,7 +89,7 @@ impl Leader {
             }
             if self.duplicates.remove(&link).is_some() {
                 // It gets a tick to synchronise.
-                self.check_quorum_at(now.steady_ms + core.config.settings.tick_ms);
+                self.check_quorum_at(now.instant + core.config.settings.tick());
                 self.admit(core, now, link, later.info)?;
             }
         }

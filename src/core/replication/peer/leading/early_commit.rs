@@ -4,7 +4,8 @@
 use super::Leader;
 use crate::replication::peer::core::Core;
 use crate::replication::zab::{Oracle, Packet};
-use crate::wire::ids::{LinkId, Now, Zxid};
+use crate::time::Now;
+use crate::wire::ids::{LinkId, Zxid};
 
 impl Leader {
     /// Rule P3. A learner has rejoined with a flushed log that ends at `last`, which stands in for the ACKs that were lost.

@@ -12,7 +12,8 @@ use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage, too_new};
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::zab::{EpochHistory, EpochStart, LearnerInfo, Packet, PeerFeatures, StateSummary};
-use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
+use crate::time::{Instant, Now};
+use crate::wire::ids::{Epoch, LinkId, Sid, Zxid};
 
 /// Until a quorum has reported its accepted epochs.
 #[derive(Debug)]
@@ -22,15 +23,15 @@ pub(super) struct Discovery {
     /// The followers that have reported theirs, and this server.
     told: BTreeSet<Sid>,
     /// When this leader times out and steps down.
-    pub(super) until_ms: u64,
+    pub(super) until: Instant,
 }
 
 impl Discovery {
     /// The new epoch has to be above the newest that was promised, and above the epoch of the active members: the next members have
     /// the zxid of a txn as their version, which has to be newer.
-    pub(super) fn begin(core: &Core, until_ms: u64) -> Self {
+    pub(super) fn begin(core: &Core, until: Instant) -> Self {
         let highest = core.epochs.accepted.max(core.promised).max(core.membership().newest().zxid().epoch());
-        Self { highest, told: [core.me()].into(), until_ms }
+        Self { highest, told: [core.me()].into(), until }
     }
 }
 
@@ -41,7 +42,7 @@ pub(super) struct NewEpoch {
     /// The epochs of this leader's history, the new one included.
     pub(super) history: EpochHistory,
     /// When this leader claimed it. Its quorum acknowledges NEWLEADER after that.
-    pub(super) joined_ms: u64,
+    pub(super) joined_at: Instant,
 }
 
 impl NewEpoch {
@@ -58,7 +59,7 @@ pub(super) struct Establishment {
     /// This leader's own history, with which those of its followers are compared.
     own: StateSummary,
     /// When this leader times out and steps down.
-    pub(super) until_ms: u64,
+    pub(super) until: Instant,
     step: EstablishmentStep,
 }
 
@@ -78,7 +79,7 @@ impl Establishment {
 
     /// Gives the quorum `initLimit` from now on.
     pub(super) fn extend(&mut self, core: &Core, now: Now) {
-        self.until_ms = now.steady_ms + core.init_limit_ms();
+        self.until = now.instant + core.init_limit();
     }
 
     /// What this leader waits for.
@@ -128,12 +129,12 @@ impl Leader {
         let Some(number) = discovery.highest.checked_add(1).filter(|_| has_quorum) else { return };
         let mut history = core.provenance.record.epochs.clone();
         history.begin(EpochStart::of_leader(number, core.log.last, &mut core.random));
-        let epoch = NewEpoch { number, history, joined_ms: 0 };
+        let epoch = NewEpoch { number, history, joined_at: Instant::ORIGIN };
         name_first_configuration(core, epoch.zxid());
         core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
-        let (own, until_ms) = (core.own_history().reported(), now.steady_ms + core.init_limit_ms());
+        let (own, until) = (core.own_history().reported(), now.instant + core.init_limit());
         let step = EstablishmentStep::Comparing { compared: BTreeSet::new() };
-        self.phase = LeaderPhase::Establishment(Establishment { epoch, own, until_ms, step });
+        self.phase = LeaderPhase::Establishment(Establishment { epoch, own, until, step });
         let introduced = self.learners.values().filter(|learner| learner.stage == LearnerStage::Introduced);
         for link in introduced.map(|learner| learner.link).collect::<Vec<_>>() {
             self.send_epoch(core, link);
@@ -206,7 +207,7 @@ impl Leader {
             && core.quorums().is_quorum(|sid| compared.contains(&sid))
         {
             establishment.step = EstablishmentStep::Synchronising { synced: BTreeSet::new() };
-            establishment.epoch.joined_ms = now.steady_ms;
+            establishment.epoch.joined_at = now.instant;
             establishment.extend(core, now);
             let (history, number) = (establishment.epoch.history.clone(), establishment.epoch.number);
             core.apply_log(now);

@@ -10,9 +10,10 @@ use super::{Leader, LeaderPhase};
 use crate::events::Event;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::Outcome;
-use crate::replication::peer::succession::{Succession, Successor, keeps_up, pause_max_ms, recent_attempts};
+use crate::replication::peer::succession::{Succession, Successor, keeps_up, pause_max, recent_attempts};
 use crate::replication::zab::{MoveMessage, MoveRequest, Packet};
-use crate::wire::ids::{LinkId, Now, Sid};
+use crate::time::{Instant, Now};
+use crate::wire::ids::{LinkId, Sid};
 
 /// How far a leader has come with handing over.
 #[derive(Debug)]
@@ -31,7 +32,7 @@ pub(super) struct Pause {
     /// The round of PINGs that began with the pause.
     round: u64,
     /// When this leader gives up, and serves on.
-    pub(super) until_ms: u64,
+    pub(super) until: Instant,
     /// `None` if the leader acts by itself.
     asker: Option<Asker>,
     /// Requests of learners, oldest first. After a hand-over the learners send them again (C3).
@@ -106,14 +107,14 @@ impl Leader {
     /// Begins to hand over if another server is preferred. It is called with every heartbeat.
     pub(super) fn consider_moving(&mut self, core: &mut Core, now: Now) {
         for learner in self.learners.values_mut() {
-            let since_ms = learner.steady_since_ms.unwrap_or(now.steady_ms);
-            learner.steady_since_ms = keeps_up(learner, core, now).then_some(since_ms);
+            let since = learner.steady_since.unwrap_or(now.instant);
+            learner.steady_since = keeps_up(learner, core, now).then_some(since);
         }
         if self.is_busy(core).is_none()
             && let Some(successor) = self.succession(core, now).preferred()
         {
             let mut attempts = recent_attempts(core, now, successor);
-            attempts.fail(now.steady_ms);
+            attempts.fail(now.instant);
             core.attempts.insert(successor, attempts);
             let is_draining = core.is_draining(core.me());
             let reason = if is_draining { "this server is draining" } else { "it has a higher leaderPriority" };
@@ -123,8 +124,8 @@ impl Leader {
 
     fn begin_pause(&mut self, core: &mut Core, now: Now, successor: Sid, asker: Option<Asker>, reason: &str) {
         Event::HandOverBegan { successor: successor.0, reason }.report();
-        let (round, until_ms) = (self.confirmation.request(), now.steady_ms + pause_max_ms(core));
-        self.set_transfer(Transfer::Paused(Pause { successor, round, until_ms, asker, deferred: Vec::new() }));
+        let (round, until) = (self.confirmation.request(), now.instant + pause_max(core));
+        self.set_transfer(Transfer::Paused(Pause { successor, round, until, asker, deferred: Vec::new() }));
     }
 
     /// Once nothing is in flight and the successor has everything, tells the learners that run zkd whom to follow now. Apache
@@ -140,7 +141,7 @@ impl Leader {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
         let has_to_wait = broadcast.is_replaced() || !core.log.in_flight.is_empty();
         match (successor, &mut broadcast.transfer) {
-            (Successor::Nobody, Transfer::Paused(pause)) if stays => pause.until_ms = now.steady_ms,
+            (Successor::Nobody, Transfer::Paused(pause)) if stays => pause.until = now.instant,
             (Successor::NotYet, _) => {}
             _ if has_to_wait => {}
             (Successor::Nobody, _) => broadcast.transfer = Transfer::Ended,
@@ -151,7 +152,7 @@ impl Leader {
                 broadcast.transfer = Transfer::Ended;
                 if stays {
                     // Closing the connections at once could discard the packet.
-                    broadcast.replace_by(successor, now.steady_ms + core.heartbeat_ms());
+                    broadcast.replace_by(successor, now.instant + core.heartbeat_interval());
                 } else {
                     Event::HandsOverToStop { successor: successor.0 }.report();
                 }
@@ -161,7 +162,7 @@ impl Leader {
 
     /// Gives up a hand-over that takes too long or has lost its successor, and orders the requests that have waited.
     pub(super) fn end_overdue_pause(&mut self, core: &mut Core, now: Now) -> Outcome {
-        if self.pause_mut().is_none_or(|pause| now.steady_ms < pause.until_ms) {
+        if self.pause_mut().is_none_or(|pause| now.instant < pause.until) {
             return Ok(());
         }
         let Some(Transfer::Paused(pause)) = self.set_transfer(Transfer::NotBegun) else { return Ok(()) };
@@ -169,7 +170,7 @@ impl Leader {
         let reason = match self.succession(core, now).for_move(pause.successor, pause.round) {
             Successor::Nobody => format!("server {sid} no longer follows the leader"),
             Successor::Ready(_) | Successor::NotYet => {
-                format!("server {sid} and a quorum did not catch up within {} ms", pause_max_ms(core))
+                format!("server {sid} and a quorum did not catch up within {} ms", pause_max(core))
             }
         };
         Event::HandOverFailed { reason: &reason }.report();

@@ -7,11 +7,12 @@ use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage};
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::zab::{Oracle, Packet};
-use crate::wire::ids::{Now, Sid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::Sid;
 
-/// How long a leader's log may make no progress if its backlog stops all commits, ms. If twice the allowed silence is longer, that
+/// How long a leader's log may make no progress if its backlog stops all commits. If twice the allowed silence is longer, that
 /// applies instead.
-const DISK_STALL_MS: u64 = 3000;
+const DISK_STALL: Millis = Millis(3000);
 /// UNHEARD names at most this many sessions. The live ones among them soon make room for others.
 const UNHEARD_MAX: usize = 1000;
 
@@ -28,12 +29,11 @@ impl Leader {
     /// leader goes on without the silent follower instead.
     pub(super) fn check_silence(&mut self, core: &mut Core, now: Now) -> Outcome {
         let LeaderPhase::Broadcast(broadcast) = &self.phase else { return Ok(()) };
-        let timeout_ms = core.silence_max_ms();
-        let is_recent = |at_ms: u64| now.steady_ms <= at_ms + timeout_ms;
-        let is_heard =
-            |learner: &LearnerHandler| is_recent(learner.heard_ms) || now.steady_ms <= learner.excused_until_ms;
+        let timeout = core.silence_max();
+        let is_recent = |at: Instant| now.instant <= at + timeout;
+        let is_heard = |learner: &LearnerHandler| is_recent(learner.heard_at) || learner.is_excused(now.instant);
         if broadcast.is_replaced()
-            || is_recent(core.pauses.listening_since_ms())
+            || is_recent(core.pauses.listening_since())
             || self.has_quorum_of(core, true, |learner| {
                 learner.is_synced() && (is_heard(learner) || !learner.features.is_zkd())
             })
@@ -44,7 +44,7 @@ impl Leader {
         let (Oracle::Allows(_), Some(follower)) = (core.oracle(), self.other_voter(core)) else {
             core.detector.timed_out(now, core.me());
             return Err(Leave::because(format!(
-                "a quorum is connected, but this leader has heard nothing from it for {timeout_ms} ms (peerTimeoutMs)"
+                "a quorum is connected, but this leader has heard nothing from it for {timeout} ms (peerTimeoutMs)"
             )));
         };
         self.close(core, follower, "it is silent, and the oracle allows this leader to serve alone");
@@ -64,20 +64,16 @@ impl Leader {
             && core.membership().pending().is_none()
             && core.members().voters().all(|sid| sid == core.me() || follows(sid) || has_only_claims && is_absent(sid))
         {
-            self.learners
-                .values_mut()
-                .for_each(|learner| learner.excuse_uncommitted(now.steady_ms, core.log.committed));
+            self.learners.values_mut().for_each(|learner| learner.excuse_uncommitted(now.instant, core.log.committed));
         }
     }
 
     /// Tells the followers which sessions the next election would renew, although their clients may be dead (F4).
     pub(super) fn report_unheard(&mut self, core: &mut Core, now: Now) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        let (sessions, since_ms) = (&broadcast.coordinator.sessions, broadcast.since_ms);
-        broadcast
-            .unheard
-            .retain(|id| sessions.get(*id).is_some_and(|session| session.heartbeat.heard_ms() <= since_ms));
-        let with_timeouts = broadcast.unheard.iter().filter_map(|&id| Some((id, sessions.get(id)?.timeout_ms)));
+        let (sessions, since) = (&broadcast.coordinator.sessions, broadcast.since);
+        broadcast.unheard.retain(|id| sessions.get(*id).is_some_and(|session| session.heartbeat.heard_at() <= since));
+        let with_timeouts = broadcast.unheard.iter().filter_map(|&id| Some((id, sessions.get(id)?.timeout)));
         let unheard: Vec<_> = with_timeouts.take(UNHEARD_MAX).collect();
         core.detector.note_unheard(now, &unheard);
         let packet = Packet::Unheard(unheard);
@@ -92,10 +88,10 @@ impl Leader {
 
     /// Sends a snapshot, which needs no disk, to the learners that have waited too long for txns from this server's log.
     pub(super) fn give_up_reading(&mut self, core: &mut Core, now: Now) {
-        let is_stalled = core.detector.log_stalled_ms(now) >= DISK_STALL_MS;
+        let is_stalled = core.detector.log_stalled_for(now) >= DISK_STALL;
         let is_overdue = |learner: &&LearnerHandler| {
             matches!(learner.stage, LearnerStage::ReadingLog { .. })
-                && (is_stalled || now.steady_ms > learner.heard_ms + core.sync_limit_ms().min(core.init_limit_ms() / 2))
+                && (is_stalled || now.instant > learner.heard_at + core.sync_limit().min(core.init_limit() / 2))
         };
         for link in self.learners.values().filter(is_overdue).map(|learner| learner.link).collect::<Vec<_>>() {
             self.log_read(core, link, None);
@@ -106,22 +102,22 @@ impl Leader {
     /// themselves, because this server takes part in no election until its log is flushed. A follower that is no faster does not
     /// count; one that is not synchronised yet does, because it may be waiting for this disk.
     pub(super) fn check_disk(&self, core: &mut Core, now: Now) -> Outcome {
-        let (durable, stalled_ms) = (core.log.durable.zxid(), core.detector.log_stalled_ms(now));
+        let (durable, stalled_for) = (core.log.durable.zxid(), core.detector.log_stalled_for(now));
         // Then ACKs are left unread, so nothing is committed, and followers seem to lag or to be silent.
-        let is_backlogged = core.detector.backlogged_ms.is_some_and(|at| now.steady_ms <= at + core.peer_timeout_ms());
-        let is_too_long = stalled_ms >= DISK_STALL_MS.max(2 * core.silence_max_ms())
-            && (is_backlogged || stalled_ms >= core.log_stall_max_ms() && !core.detector.has_overdue_session);
+        let is_backlogged = core.detector.backlogged_at.is_some_and(|at| now.instant <= at + core.peer_timeout());
+        let is_too_long = stalled_for >= DISK_STALL.max(2 * core.silence_max())
+            && (is_backlogged || stalled_for >= core.log_stall_max() && !core.detector.has_overdue_session);
         let is_faster = |learner: &LearnerHandler| {
             !learner.is_synced()
-                || is_backlogged && now.steady_ms > learner.heard_ms + core.peer_timeout_ms() / 2
-                || learner.acked > durable && (is_backlogged || learner.lag_ms(now.steady_ms) <= stalled_ms / 4)
+                || is_backlogged && now.instant > learner.heard_at + core.peer_timeout() / 2
+                || learner.acked > durable && (is_backlogged || learner.lag(now.instant) <= stalled_for / 4)
         };
         if !is_too_long || !self.has_quorum_of(core, false, is_faster) {
             return Ok(());
         }
-        core.detector.disk_failures.fail(now.steady_ms);
+        core.detector.disk_failures.fail(now.instant);
         Err(Leave::because(format!(
-            "its disk has not completed a write for {stalled_ms} ms, and the other servers can go on without it"
+            "its disk has not completed a write for {stalled_for} ms, and the other servers can go on without it"
         )))
     }
 }

@@ -6,10 +6,11 @@ use crate::metrics::Counter;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::zab::{Election, HistoryState, Packet};
-use crate::wire::ids::{LinkId, Now, Sid, Zxid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::{LinkId, Sid, Zxid};
 
-/// How long a yielding leader waits for its learners to leave, ms. Learners that run earlier releases do not leave by themselves.
-const GIVING_WAY_MS: u64 = 500;
+/// How long a yielding leader waits for its learners to leave. Learners that run earlier releases do not leave by themselves.
+const GIVING_WAY_TIMEOUT: Millis = Millis(500);
 
 /// A leader whose database no client has written to yields to a member with data.
 #[derive(Clone, Copy, Debug)]
@@ -17,7 +18,7 @@ pub(super) struct GivingWay {
     member: Sid,
     /// That member's last txn.
     last: Zxid,
-    pub(super) until_ms: u64,
+    pub(super) until: Instant,
 }
 
 impl Leader {
@@ -29,7 +30,7 @@ impl Leader {
         match follower.filter(|sid| core.membership().may_lead(*sid) && core.is_untouched()) {
             Some(member) => {
                 core.provenance.state = HistoryState::Replaceable;
-                self.giving_way.get_or_insert(GivingWay { member, last, until_ms: now.steady_ms + GIVING_WAY_MS });
+                self.giving_way.get_or_insert(GivingWay { member, last, until: now.instant + GIVING_WAY_TIMEOUT });
                 // Otherwise the learners would elect one of themselves, with the same history.
                 for learner in self.learners.values().filter(|learner| learner.features.is_zkd()) {
                     core.outbox.send_to_learner(learner.link, &Packet::Refuse(last));
@@ -46,8 +47,8 @@ impl Leader {
 
     /// Ends the role if there is nothing left to wait for.
     pub(in crate::replication::peer) fn check_support(&self, core: &Core, now: Now, election: &Election) -> Outcome {
-        if let Some(GivingWay { member, last, until_ms }) = self.giving_way {
-            if now.steady_ms < until_ms && self.learners.values().any(|learner| learner.features.is_zkd()) {
+        if let Some(GivingWay { member, last, until }) = self.giving_way {
+            if now.instant < until && self.learners.values().any(|learner| learner.features.is_zkd()) {
                 return Ok(());
             }
             let member = member.0;
@@ -58,12 +59,12 @@ impl Leader {
         if let LeaderPhase::Broadcast(_) = self.phase {
             return Ok(());
         }
-        let is_early = now.steady_ms < self.elected_ms + election.grace_ms();
+        let is_early = now.instant < self.elected_at + election.grace();
         let may_join = |sid| match self.learners.values().find(|learner| learner.sid == Some(sid)) {
             Some(learner) => !learner.is_observer() && !self.is_left_out(learner),
             None => {
                 (election.is_supporter(sid) || is_early && election.is_reachable(sid))
-                    && now.steady_ms < self.expects_until_ms
+                    && now.instant < self.expects_until
             }
         };
         if core.quorums().is_quorum(|sid| sid == core.me() || may_join(sid)) {

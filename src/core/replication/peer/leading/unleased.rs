@@ -9,20 +9,22 @@ use super::Leader;
 use crate::database::session::Session;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::LearnerStage;
-use crate::wire::ids::{LinkId, Now, SessionId, Sid, Zxid};
+use crate::time::{Instant, Now};
+use crate::wire::ids::{LinkId, SessionId, Sid, Zxid};
 
-/// In place of the time at which a member stops serving: it has a leader.
-const OPEN_ENDED: u64 = u64::MAX;
+/// In place of the time at which a member stops serving: it has a leader. This is a time and not `None`, because the packet
+/// UNLEASED carries the time that is left until then, as it does for the other members.
+const OPEN_ENDED: Instant = Instant::MAX;
 
 /// The members that may be serving clients without leases.
 #[derive(Debug, Default)]
 pub(super) struct Unleased {
-    /// Members that may still follow an earlier leader, and until when, ms.
-    inherited: BTreeMap<Sid, u64>,
-    /// Members that follow this leader or have done so, and until when they may be serving, ms.
-    direct: BTreeMap<Sid, u64>,
-    /// For each learner: it has reported all activity of its clients before this time, ms.
-    pub(super) reported_ms: BTreeMap<Sid, u64>,
+    /// Members that may still follow an earlier leader, and until when.
+    inherited: BTreeMap<Sid, Instant>,
+    /// Members that follow this leader or have done so, and until when they may be serving.
+    direct: BTreeMap<Sid, Instant>,
+    /// For each learner: it has reported all activity of its clients before this time.
+    pub(super) reported_at: BTreeMap<Sid, Instant>,
     /// Observers that may be learning from an observer master. This leader does not see them leave.
     pub(super) relayed: BTreeSet<Sid>,
     /// A txn after the last addition to the list. Once it is committed, every later leader has that list.
@@ -39,14 +41,14 @@ impl Unleased {
 
     /// Whether a session that is due can expire.
     pub(super) fn may_expire(&self, session: &Session) -> bool {
-        let due_ms = session.heartbeat.heard_ms() + u64::from(session.timeout_ms.unsigned_abs());
-        let has_reported = |sid| self.reported_ms.get(sid) >= Some(&due_ms);
+        let due = session.heartbeat.heard_at() + session.timeout.duration();
+        let has_reported = |sid| self.reported_at.get(sid) >= Some(&due);
         (!session.is_inherited || self.inherited.is_empty())
             && (!session.was_unleased || self.direct.keys().all(has_reported))
     }
 
-    fn list(&self) -> BTreeMap<Sid, u64> {
-        let timed = self.inherited.iter().chain(&self.direct).map(|(sid, until_ms)| (*sid, *until_ms));
+    fn list(&self) -> BTreeMap<Sid, Instant> {
+        let timed = self.inherited.iter().chain(&self.direct).map(|(sid, until)| (*sid, *until));
         timed.chain(self.relayed.iter().map(|sid| (*sid, OPEN_ENDED))).collect()
     }
 }
@@ -56,7 +58,7 @@ impl Leader {
     pub(super) fn inherit_unleased(&mut self, core: &mut Core, now: Now) {
         // The last leader has lost its quorum by now. It, an observer master and a learner each take `syncLimit` to notice.
         let hops = 2 + u64::from(core.quorum().observer_master_port.is_some());
-        let end_ms = now.steady_ms + hops * core.sync_limit_ms() + core.config.settings.tick_ms;
+        let end = now.instant + hops * core.sync_limit() + core.config.settings.tick();
         let members = core.membership().configurations().flat_map(|members| members.servers());
         let everybody = members.map(|(sid, _)| (sid, OPEN_ENDED)).collect();
         let mut list = core.provenance.unleased.take().unwrap_or(everybody);
@@ -69,8 +71,8 @@ impl Leader {
         };
         // A quorum without an epoch shows that there has been no leader: the sessions are a standalone server's.
         let is_needed = core.epochs.current > 0 && !core.database.read().sessions().is_empty();
-        list.retain(|sid, until_ms| is_needed && !is_here(*sid) && *until_ms > now.steady_ms);
-        list.values_mut().for_each(|until_ms| *until_ms = end_ms.min(*until_ms));
+        list.retain(|sid, until| is_needed && !is_here(*sid) && *until > now.instant);
+        list.values_mut().for_each(|until| *until = end.min(*until));
         core.provenance.unleased = Some(list.clone());
         self.unleased.inherited = list;
     }
@@ -79,12 +81,12 @@ impl Leader {
     pub(super) fn update_unleased(&mut self, core: &mut Core, now: Now) {
         let (Some(_), unleased) = (self.epoch(), &mut self.unleased) else { return };
         let serving = || self.learners.values().filter(|learner| learner.is_serving());
-        let end_ms = now.steady_ms + core.sync_limit_ms() + core.config.settings.tick_ms;
-        unleased.direct.values_mut().for_each(|until_ms| *until_ms = end_ms.min(*until_ms));
+        let end = now.instant + core.sync_limit() + core.config.settings.tick();
+        unleased.direct.values_mut().for_each(|until| *until = end.min(*until));
         let without_leases = serving().filter(|learner| !learner.features.has_leases()).filter_map(|one| one.sid);
         unleased.direct.extend(without_leases.map(|sid| (sid, OPEN_ENDED)));
         for timed in [&mut unleased.inherited, &mut unleased.direct] {
-            timed.retain(|_, until_ms| *until_ms > now.steady_ms);
+            timed.retain(|_, until| *until > now.instant);
         }
         // An older observer master does not say who learns from it.
         if core.quorum().observer_master_port.is_some()
@@ -97,7 +99,7 @@ impl Leader {
         if before == Some(&list) {
             return;
         }
-        if list.iter().any(|(sid, until_ms)| before.and_then(|before| before.get(sid)) < Some(until_ms)) {
+        if list.iter().any(|(sid, until)| before.and_then(|before| before.get(sid)) < Some(until)) {
             unleased.barrier = Zxid(core.log.last.0 + 1);
         }
         core.store_unleased(list);
@@ -112,7 +114,7 @@ impl Leader {
             && let Some(session) = self.coordinator_mut().and_then(|coordinator| coordinator.sessions.get_mut(session))
         {
             session.was_unleased = true;
-            session.heartbeat.touch(now.steady_ms);
+            session.heartbeat.touch(now.instant);
         }
     }
 

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::ElectionConfig;
 use crate::replication::zab::{Notification, PeerState, Vote};
-use crate::wire::ids::{Now, Sid};
+use crate::time::{Instant, Now};
+use crate::wire::ids::Sid;
 
 /// The leader that this server has settled on.
 #[derive(Debug)]
@@ -16,8 +17,8 @@ pub(super) struct Decision {
     /// Whether the last leader has named this one. After a reconfiguration Apache servers close all election connections, so
     /// the end of one means that the server is gone only if it is a successor with heartbeats.
     is_handed_over: bool,
-    /// The last vote of each server that was answered, and when, ms.
-    answered: BTreeMap<Sid, (Vote, u64)>,
+    /// The last vote of each server that was answered, and when.
+    answered: BTreeMap<Sid, (Vote, Instant)>,
 }
 
 impl Decision {
@@ -51,12 +52,11 @@ impl Decision {
             return false;
         }
         // An Apache server answers every message of a server that is not one of its voters. That echo is not answered again.
-        let is_echo =
-            |(vote, at_ms): &(Vote, u64)| *vote == heard.vote && now.steady_ms < at_ms + config.resend_min_ms / 2;
+        let is_echo = |(vote, at): &(Vote, Instant)| *vote == heard.vote && now.instant < *at + config.resend_min / 2;
         if self.answered.get(&from).is_some_and(is_echo) {
             return false;
         }
-        self.answered.insert(from, (heard.vote, now.steady_ms));
+        self.answered.insert(from, (heard.vote, now.instant));
         true
     }
 }

@@ -46,13 +46,13 @@ impl Heartbeats {
         if !self.are_understood {
             return Beat::Skip;
         }
-        let allowed = self.timeouts.grow(SILENT_INTERVALS, SILENT_INTERVALS_MAX);
+        let allowed = SILENT_INTERVALS * self.timeouts.factor(SILENT_INTERVALS_MAX / SILENT_INTERVALS);
         if self.silence.unwrap_or(self.age) <= allowed {
             return Beat::Send;
         }
         // If it has said nothing for that long, it may have been replaced by an Apache server.
         self.are_understood = self.silence.is_some() || allowed < SILENT_INTERVALS_MAX;
-        self.timeouts.fail(0);
+        self.timeouts.fail_untimed();
         Beat::Close
     }
 }

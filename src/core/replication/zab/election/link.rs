@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::heartbeats::{Beat, Heartbeats};
 use crate::replication::zab::notification::{ELECTION_HEARTBEAT, Notification};
+use crate::time::Millis;
 use crate::wire::jute::JuteWrite;
 
 /// What the I/O layer has to do for an [`ElectionLink`].
@@ -32,11 +33,11 @@ pub struct ElectionLink {
 }
 
 impl ElectionLink {
-    /// The time between two calls of [`ElectionLink::interval_ended`], ms. It stays short, because a new connection costs
+    /// The time between two calls of [`ElectionLink::interval_ended`]. It stays short, because a new connection costs
     /// little, and an old one waits for TCP's back-off after a partition.
     #[must_use]
-    pub fn interval_ms(peer_timeout_ms: u64) -> u64 {
-        (peer_timeout_ms / 3).clamp(500, 1000)
+    pub fn interval(peer_timeout: Millis) -> Millis {
+        (peer_timeout / 3).clamp(Millis(500), Millis(1000))
     }
 
     /// Queues a notification.

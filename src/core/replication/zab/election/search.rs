@@ -11,14 +11,15 @@ use crate::replication::zab::{
     Candidate, Ensemble, Membership, NO_SERVER, Notification, Oracle, OwnHistory, PeerState, Quorums, StateSummary,
     Vote,
 };
-use crate::wire::ids::{Now, Sid};
+use crate::time::{Instant, Millis, Now};
+use crate::wire::ids::Sid;
 
 /// This many consecutive elections may end without waiting for a better vote. Servers that decide and give up at once could
 /// otherwise keep ending each other's attempts.
 pub(super) const QUICK_ATTEMPTS: u32 = 2;
 /// The limit for a candidate's timeout, which has to be able to outgrow the round trip of any network. Otherwise each candidate
 /// would withdraw before its votes arrive.
-const CANDIDACY_TIMEOUT_MAX_MS: u64 = 60_000;
+const CANDIDACY_TIMEOUT_MAX: Millis = Millis(60_000);
 
 /// The last notification of another server.
 #[derive(Debug)]
@@ -62,11 +63,11 @@ pub(super) struct LeaderSearch {
     uninformed: BTreeSet<Sid>,
     /// How often it was sent again since a vote changed.
     resends: Backoff,
-    resend_at_ms: u64,
+    resend_at: Instant,
     /// How often this server has made Apache servers vote again (E9).
     restarts: Backoff,
     /// While a quorum agrees: when the election is decided.
-    final_at_ms: Option<u64>,
+    final_at: Option<Instant>,
 }
 
 /// Whether this server stands for election, if it may lead at all (E5).
@@ -75,13 +76,13 @@ struct Candidacy {
     is_withdrawn: bool,
     /// The other voters that took part when this was last checked.
     participants: BTreeSet<Sid>,
-    /// When a vote changed last, ms.
-    changed_ms: u64,
-    first_timeout_ms: u64,
+    /// When a vote changed last.
+    changed_at: Instant,
+    first_timeout: Millis,
     /// How often this server has stood again in vain.
     retries: Backoff,
-    /// Since when this server is withdrawn, or stands without a quorum, ms.
-    waits_since_ms: Option<u64>,
+    /// Since when this server is withdrawn, or stands without a quorum.
+    waits_since: Option<Instant>,
 }
 
 impl LeaderSearch {
@@ -95,14 +96,14 @@ impl LeaderSearch {
             sent: None,
             uninformed: BTreeSet::new(),
             resends: Backoff::NONE,
-            resend_at_ms: now.steady_ms + config.resend_min_ms,
+            resend_at: now.instant + config.resend_min,
             restarts: Backoff::NONE,
-            final_at_ms: None,
+            final_at: None,
         }
     }
 
-    pub(super) fn next_deadline(&self) -> u64 {
-        self.final_at_ms.into_iter().chain(self.candidacy.turns_at_ms()).fold(self.resend_at_ms, u64::min)
+    pub(super) fn next_deadline(&self) -> Instant {
+        self.final_at.into_iter().chain(self.candidacy.turns_at()).fold(self.resend_at, Instant::min)
     }
 
     pub(super) fn has_heard(&self, sid: Sid) -> bool {
@@ -133,9 +134,9 @@ impl LeaderSearch {
 
     /// A vote has changed, so there may be a leader soon. An Apache server says that only when it is asked again.
     fn note_change(&mut self, now: Now, config: ElectionConfig) {
-        self.candidacy.changed_ms = now.steady_ms;
+        self.candidacy.changed_at = now.instant;
         self.resends = Backoff::NONE;
-        self.resend_at_ms = self.resend_at_ms.min(now.steady_ms + config.resend_min_ms);
+        self.resend_at = self.resend_at.min(now.instant + config.resend_min);
     }
 
     /// Everybody who may count this server's vote.
@@ -167,12 +168,12 @@ impl LeaderSearch {
         if self.sent != Some(vote) {
             let is_lower = |sent: Vote| vote.round == sent.round && vote.candidate() < sent.candidate();
             assert!(!self.sent.is_some_and(is_lower), "a vote falls within a round: {:?}, {vote:?}", self.sent);
-            self.final_at_ms = None;
+            self.final_at = None;
             self.note_change(now, context.config);
         }
         let elected = self.count_votes(context, now, vote, quorums);
         self.candidacy
-            .schedule(now, self.choice.is_some_and(|choice| choice.sid == context.me) && self.final_at_ms.is_none());
+            .schedule(now, self.choice.is_some_and(|choice| choice.sid == context.me) && self.final_at.is_none());
         self.send(context, now, vote, membership);
         elected.map(|leader| (leader, vote))
     }
@@ -207,8 +208,7 @@ impl LeaderSearch {
         membership.is_electable(sid)
             && !context.unreachable.contains(&sid)
             && !context.avoided.contains_key(&sid)
-            && (history != StateSummary::EMPTY
-                || context.bootstraps_at_ms.is_none() && !self.heard.iter().any(has_data))
+            && (history != StateSummary::EMPTY || context.bootstraps_at.is_none() && !self.heard.iter().any(has_data))
     }
 
     /// The other voters that take part in this election. One that has decided for a server which is still voting is among them:
@@ -278,7 +278,7 @@ impl LeaderSearch {
                 || heard(sid).is_some_and(|heard| names_choice(heard) && vote.is_supported_by(heard.state, heard.vote))
         };
         if !quorums.is_quorum(agrees) {
-            self.final_at_ms = None;
+            self.final_at = None;
             return None;
         }
         let is_settled = |sid| {
@@ -287,19 +287,18 @@ impl LeaderSearch {
             };
             agrees(sid) || context.unreachable.contains(&sid) || heard(sid).is_some_and(has_voted)
         };
-        let final_at_ms = *self.final_at_ms.get_or_insert(now.steady_ms + context.config.finalize_ms);
+        let final_at = *self.final_at.get_or_insert(now.instant + context.config.finalize_wait);
         let is_final =
             context.attempts.failures() < QUICK_ATTEMPTS && quorums.membership().voters().into_iter().all(is_settled);
-        (is_final || final_at_ms <= now.steady_ms).then_some(choice.sid)
+        (is_final || final_at <= now.instant).then_some(choice.sid)
     }
 
     /// Sends the vote to everybody if it has changed or is due again, and otherwise to those that may have missed it.
     fn send(&mut self, context: &mut Context, now: Now, vote: Vote, membership: &Membership) {
-        let is_due = self.resend_at_ms <= now.steady_ms;
+        let is_due = self.resend_at <= now.instant;
         if is_due {
-            self.resends.fail(now.steady_ms);
-            self.resend_at_ms =
-                now.steady_ms + self.resends.grow(context.config.resend_min_ms, context.config.resend_max_ms);
+            self.resends.fail(now.instant);
+            self.resend_at = now.instant + self.resends.grow(context.config.resend_min, context.config.resend_max);
         }
         let mut to = std::mem::take(&mut self.uninformed);
         if self.sent.replace(vote) != Some(vote) || is_due {
@@ -314,16 +313,16 @@ impl LeaderSearch {
     /// E9: an Apache server keeps its vote for a dead server until it hears of a later round. This server's vote for nobody does
     /// not tell it of one.
     fn restart_apache_votes(&mut self, context: &mut Context, now: Now, membership: &Membership) {
-        let wait_ms = self.restarts.grow(self.candidacy.first_timeout_ms, CANDIDACY_TIMEOUT_MAX_MS);
+        let wait = self.restarts.grow(self.candidacy.first_timeout, CANDIDACY_TIMEOUT_MAX);
         let is_stuck = |sid: Sid, heard: &Heard| {
             let names_another = heard.is_voting() && heard.vote.candidate().is_some_and(|named| named.sid != sid);
             names_another && membership.is_voter(sid) && !context.features.get(&sid).is_some_and(|has| has.is_zkd())
         };
         let stuck: Vec<_> = self.heard.iter().filter(|(sid, heard)| is_stuck(**sid, heard)).collect();
-        if stuck.is_empty() || self.candidacy.is_withdrawn || now.steady_ms < self.candidacy.changed_ms + wait_ms {
+        if stuck.is_empty() || self.candidacy.is_withdrawn || now.instant < self.candidacy.changed_at + wait {
             return;
         }
-        self.restarts.fail(now.steady_ms);
+        self.restarts.fail(now.instant);
         for (&sid, _) in stuck {
             context.send([sid], PeerState::Looking, Vote::restarting(sid, context.round.saturating_add(1)), membership);
         }
@@ -335,10 +334,10 @@ impl Candidacy {
         Self {
             is_withdrawn: false,
             participants,
-            changed_ms: now.steady_ms,
-            first_timeout_ms: 2 * context.config.finalize_ms + context.grace_ms(),
+            changed_at: now.instant,
+            first_timeout: 2 * context.config.finalize_wait + context.grace(),
             retries: Backoff::NONE,
-            waits_since_ms: None,
+            waits_since: None,
         }
     }
 
@@ -347,26 +346,25 @@ impl Candidacy {
     fn update(&mut self, now: Now, participants: BTreeSet<Sid>, context: &Context) {
         if participants != self.participants {
             *self = Self::new(now, participants, context);
-        } else if self.turns_at_ms().is_some_and(|at| at <= now.steady_ms) {
+        } else if self.turns_at().is_some_and(|at| at <= now.instant) {
             if self.is_withdrawn {
-                self.retries.fail(now.steady_ms);
+                self.retries.fail(now.instant);
             }
-            (self.is_withdrawn, self.changed_ms, self.waits_since_ms) = (!self.is_withdrawn, now.steady_ms, None);
+            (self.is_withdrawn, self.changed_at, self.waits_since) = (!self.is_withdrawn, now.instant, None);
         }
     }
 
     /// `lacks_quorum`: this server votes for itself, and no quorum agrees.
     fn schedule(&mut self, now: Now, lacks_quorum: bool) {
         let waits = self.is_withdrawn || lacks_quorum && !self.participants.is_empty();
-        self.waits_since_ms = waits.then(|| self.waits_since_ms.unwrap_or(now.steady_ms));
+        self.waits_since = waits.then(|| self.waits_since.unwrap_or(now.instant));
     }
 
     /// When this server withdraws or stands again: once the votes stop changing, or once every participant has had time for an
     /// attempt. Candidates that cannot win may keep the votes changing for ever.
-    fn turns_at_ms(&self) -> Option<u64> {
-        let wait_ms =
-            self.retries.grow(self.first_timeout_ms, CANDIDACY_TIMEOUT_MAX_MS) * (1 + u64::from(self.is_withdrawn));
+    fn turns_at(&self) -> Option<Instant> {
+        let wait = self.retries.grow(self.first_timeout, CANDIDACY_TIMEOUT_MAX) * (1 + u64::from(self.is_withdrawn));
         let attempts = self.participants.len() as u64 + 1;
-        Some((self.changed_ms + wait_ms).min(self.waits_since_ms? + attempts * wait_ms))
+        Some((self.changed_at + wait).min(self.waits_since? + attempts * wait))
     }
 }

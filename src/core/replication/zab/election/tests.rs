@@ -3,10 +3,11 @@
 use super::*;
 use crate::config::ServerSpec;
 use crate::replication::zab::{NO_SERVER, Oracle, StateSummary};
+use crate::time::{Instant, Now, WallTime};
 use crate::wire::ids::Zxid;
 
-const fn at(steady_ms: u64) -> Now {
-    Now { steady_ms, wall_ms: 0 }
+const fn at(millis: u64) -> Now {
+    Now { instant: Instant::from_millis(millis), wall: WallTime::UNIX_EPOCH }
 }
 
 fn ensemble(ids: &[i64]) -> Ensemble {
@@ -414,7 +415,7 @@ fn a_leader_that_is_avoided_is_passed_over() {
     for id in [1, 2] {
         room.servers.values_mut().for_each(|server| server.election.reachable(Sid(id), true));
         let mut election = Election::new(Sid(id), ElectionConfig::default());
-        election.avoid(Sid(3), 2000);
+        election.avoid(Sid(3), Instant::from_millis(2000));
         election.look(at(0), txns(1));
         room.servers.insert(id, Server { election, membership: voters(&[1, 2, 3]), leader: None });
     }

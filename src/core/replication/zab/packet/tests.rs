@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::replication::zab::MoveRequest;
+use crate::time::SessionTimeout;
 
 const MAX: usize = 1 << 20;
 
@@ -33,11 +34,14 @@ fn the_packets_of_a_message_are_counted() {
 
 #[test]
 fn leader_and_learner_read_ping_and_revalidate_differently() {
-    let pong = Packet::Pong { zxid: Zxid(5), sessions: vec![(SessionId(1), 4000), (SessionId(2), 8000)] };
+    let pong = Packet::Pong {
+        zxid: Zxid(5),
+        sessions: vec![(SessionId(1), SessionTimeout(4000)), (SessionId(2), SessionTimeout(8000))],
+    };
     assert_eq!(Packet::decode(&pong.to_bytes(), Recipient::Leader, MAX), Ok(Some((44, pong))));
     let ping = Packet::Ping(Zxid(5));
     assert_eq!(Packet::decode(&ping.to_bytes(), Recipient::Learner, MAX), Ok(Some((20, ping))));
-    let asked = Packet::Revalidate { session: SessionId(9), timeout_ms: 4000 };
+    let asked = Packet::Revalidate { session: SessionId(9), timeout: SessionTimeout(4000) };
     assert_eq!(Packet::decode(&asked.to_bytes(), Recipient::Leader, MAX), Ok(Some((32, asked))));
     let told = Packet::Revalidated { session: SessionId(9), valid: true };
     assert_eq!(Packet::decode(&told.to_bytes(), Recipient::Learner, MAX), Ok(Some((29, told))));

@@ -3,10 +3,11 @@
 use der::{Encode, Tag};
 
 use super::*;
+use crate::time::{Millis, WallTime};
 use crate::wire::kerberos::messages::{KeyFields, TicketFields};
-use crate::wire::kerberos::tests::{NOW_MS, Service, key, mutate, principal};
+use crate::wire::kerberos::tests::{NOW, Service, key, mutate, principal};
 
-const HOUR_MS: i64 = 3_600_000;
+const HOUR: Millis = Millis(3_600_000);
 
 fn conf() -> Krb5Conf {
     Krb5Conf::default()
@@ -18,7 +19,7 @@ pub fn error(code: i32, data: Option<Vec<u8>>) -> Vec<u8> {
         message_type: 30,
         client_time: None,
         client_microseconds: None,
-        time: time_field(NOW_MS + HOUR_MS),
+        time: time_field(NOW + HOUR),
         microseconds: 0,
         code,
         client_realm: None,
@@ -45,7 +46,7 @@ fn reply<const PART: u32>(
     nonce: Unsigned,
     key: &EncryptionKey,
     usage: KeyUsage,
-    wall_ms: i64,
+    wall: WallTime,
 ) -> KdcReply {
     let part = Application::<PART, _>(EncKdcRepPart {
         key: KeyFields::new(&session_key()),
@@ -53,9 +54,9 @@ fn reply<const PART: u32>(
         nonce,
         key_expiration: None,
         flags: Flags(0),
-        auth_time: time_field(wall_ms),
+        auth_time: time_field(wall),
         start_time: None,
-        end_time: time_field(wall_ms + 10 * HOUR_MS),
+        end_time: time_field(wall + 10 * HOUR),
         renew_till: None,
         service_realm: service.realm().into(),
         service: PrincipalName::new(service),
@@ -89,7 +90,7 @@ pub fn is_login(request: &[u8]) -> bool {
 }
 
 /// What a working KDC responds. Every client has the key of a [`Service`] of the type `Aes256Sha1`.
-pub fn grant(request: &[u8], wall_ms: i64) -> Vec<u8> {
+pub fn grant(request: &[u8], wall: WallTime) -> Vec<u8> {
     let name = |name: Option<PrincipalName>| name.unwrap().principal(&"EXAMPLE.COM".into()).unwrap();
     if let Ok(Application(KdcRequest { pre_authentication, body, .. })) = decode::<Application<10, _>>("", request) {
         if pre_authentication.is_none() {
@@ -102,7 +103,7 @@ pub fn grant(request: &[u8], wall_ms: i64) -> Vec<u8> {
             body.nonce,
             &key,
             KeyUsage::LOGIN_REPLY,
-            wall_ms,
+            wall,
         )));
     }
     let Application(KdcRequest { pre_authentication, body, .. }) = decode::<Application<12, _>>("", request).unwrap();
@@ -117,12 +118,12 @@ pub fn grant(request: &[u8], wall_ms: i64) -> Vec<u8> {
         body.nonce,
         &session_key(),
         KeyUsage::TICKET_REPLY,
-        wall_ms,
+        wall,
     )))
 }
 
 /// A ticket cache with a TGT of 10 hours that [`grant`] accepts.
-pub fn cache_file(version: u8, client: &str, wall_ms: i64) -> Vec<u8> {
+pub fn cache_file(version: u8, client: &str, wall: WallTime) -> Vec<u8> {
     let data = |bytes: &[u8]| [&u32::try_from(bytes.len()).unwrap().to_be_bytes(), bytes].concat();
     let name = |name: &Principal| {
         let mut bytes = vec![0, 0, 0, 1, 0, 0, 0, name.components().len().try_into().unwrap()];
@@ -131,21 +132,22 @@ pub fn cache_file(version: u8, client: &str, wall_ms: i64) -> Vec<u8> {
         bytes
     };
     let (client, service) = (principal(client), principal("krbtgt/EXAMPLE.COM"));
-    let ticket = reply::<25>(&client, &service, Unsigned(0), &session_key(), KeyUsage::LOGIN_REPLY, wall_ms).ticket;
+    let ticket = reply::<25>(&client, &service, Unsigned(0), &session_key(), KeyUsage::LOGIN_REPLY, wall).ticket;
     let (header, key_type) =
         if version == 3 { (vec![5, 3], vec![0, 17, 0, 17]) } else { (vec![5, 4, 0, 0], vec![0, 17]) };
-    let times = [wall_ms, 0, wall_ms + 10 * HOUR_MS, 0].map(|ms| u32::try_from(ms / 1000).unwrap().to_be_bytes());
+    let times = [wall, WallTime::UNIX_EPOCH, wall + 10 * HOUR, WallTime::UNIX_EPOCH];
+    let times = times.map(|time| u32::try_from(time.unix_seconds()).unwrap().to_be_bytes());
     let start = [header, name(&client), name(&client), name(&service), key_type, data(session_key().bytes())];
     [start.concat(), times.concat(), vec![0; 13], data(&encode(&ticket)), data(&[])].concat()
 }
 
 fn login(keys: &[EncryptionKey]) -> KeytabLogin {
-    KeytabLogin::start(principal("bob"), keys.to_vec(), &conf(), NOW_MS, [1; 32]).unwrap().1
+    KeytabLogin::start(principal("bob"), keys.to_vec(), &conf(), NOW, [1; 32]).unwrap().1
 }
 
 fn answer_to(login: &KeytabLogin, client: &str, key: &EncryptionKey) -> Vec<u8> {
     let service = principal("krbtgt/EXAMPLE.COM");
-    let reply = reply::<25>(&principal(client), &service, login.body.nonce, key, KeyUsage::LOGIN_REPLY, NOW_MS);
+    let reply = reply::<25>(&principal(client), &service, login.body.nonce, key, KeyUsage::LOGIN_REPLY, NOW);
     encode(&Application::<11, _>(reply))
 }
 
@@ -157,14 +159,14 @@ fn a_login_proves_the_key_that_the_kdc_knows() {
     let Application(request) = decode::<Application<10, KdcRequest>>("", &request).unwrap();
     let proof = decode::<EncryptedData>("", &request.pre_authentication.unwrap()[0].value.0).unwrap();
     let time = proof.decrypt(&keys[1], KeyUsage::LOGIN_TIME).expect("the key of type 17");
-    assert_eq!(decode::<EncryptedTime>("", &time).unwrap().time, time_field(NOW_MS));
+    assert_eq!(decode::<EncryptedTime>("", &time).unwrap().time, time_field(NOW));
 
     let KdcStep::Done(ticket) = login.on_answer(&answer_to(&login, "bob", &keys[1])).unwrap() else {
         panic!("no ticket")
     };
     assert_eq!((ticket.client.clone(), ticket.service.granted_realm()), (principal("bob"), Some("EXAMPLE.COM")));
-    let is_old = |hours| ticket.is_old(NOW_MS + hours * HOUR_MS);
-    assert_eq!((is_old(7), is_old(8), ticket.is_expired(NOW_MS + 10 * HOUR_MS)), (false, true, true));
+    let is_old = |hours: u64| ticket.is_old(NOW + hours * HOUR);
+    assert_eq!((is_old(7), is_old(8), ticket.is_expired(NOW + 10 * HOUR)), (false, true, true));
 }
 
 #[test]
@@ -184,7 +186,7 @@ fn a_failed_login_tells_its_reason() {
         KdcError::WrongKey(principal("bob"))
     );
     let start = |keys: &[EncryptionKey], conf: &Krb5Conf| {
-        KeytabLogin::start(principal("bob"), keys.to_vec(), conf, NOW_MS, [1; 32]).unwrap_err()
+        KeytabLogin::start(principal("bob"), keys.to_vec(), conf, NOW, [1; 32]).unwrap_err()
     };
     let mut only_rc4 = conf();
     only_rc4.login_types.clear();
@@ -196,7 +198,7 @@ fn a_failed_login_tells_its_reason() {
 fn a_ticket_is_for_the_wanted_service_or_another_realm() {
     let granting = Service::new("krbtgt/EXAMPLE.COM", EncryptionType::Aes256Sha1).ticket("bob");
     let wanted = principal("zookeeper/localhost");
-    let (request, pending) = TicketRequest::start(&granting, Wanted::Service(&wanted), &conf(), NOW_MS, [1; 32]);
+    let (request, pending) = TicketRequest::start(&granting, Wanted::Service(&wanted), &conf(), NOW, [1; 32]);
     let Application(request) = decode::<Application<12, KdcRequest>>("", &request).unwrap();
     assert_eq!(request.body.service, Some(PrincipalName::new(&wanted)));
     let answer = |service: &str| {
@@ -206,7 +208,7 @@ fn a_ticket_is_for_the_wanted_service_or_another_realm() {
             pending.nonce,
             &granting.session_key,
             KeyUsage::TICKET_REPLY,
-            NOW_MS,
+            NOW,
         );
         encode(&Application::<13, _>(reply))
     };

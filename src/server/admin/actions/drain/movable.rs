@@ -10,10 +10,11 @@ use super::super::sessions::{SESSIONS_AT_ONCE, connected_here};
 use crate::database::pipeline::ClientConnection;
 use crate::database::tree::Tree;
 use crate::server::admin::view::ServerView;
+use crate::time::{self, Millis};
 use crate::wire::ids::SessionId;
 
-/// Java's client waits for up to 2 s before it reconnects, so a session with a shorter timeout than this may expire, ms.
-const TIMEOUT_MS_MIN: u64 = 2500;
+/// Java's client waits for up to 2 s before it reconnects, so a session with a shorter timeout than this may expire.
+const TIMEOUT_MIN: Millis = Millis(2500);
 /// After a delay, at most the clients of this much time are closed at once.
 const CATCH_UP_MAX: Duration = Duration::from_millis(100);
 /// This many ephemerals of a session are examined to recognise ClickHouse.
@@ -23,7 +24,7 @@ const EXAMINED_EPHEMERALS_MAX: usize = 64;
 pub(in super::super) struct PresentClient {
     pub(in super::super) connection: Arc<ClientConnection>,
     pub(in super::super) session: SessionId,
-    pub(in super::super) timeout_ms: u64,
+    pub(in super::super) timeout: Millis,
     pub(in super::super) has_ephemerals: bool,
     /// False for ClickHouse, which opens a new session whenever it has lost its connection.
     pub(in super::super) resumes_session: bool,
@@ -34,9 +35,10 @@ pub(in super::super) struct PresentClient {
 impl PresentClient {
     /// Whether the client has missed a ping. It may be paused or dead, and is left alone until it speaks or expires: closing
     /// its connection would restart its timeout, and a dead client would keep its locks for longer.
-    pub(in super::super) fn is_silent(&self, now_ms: u64) -> bool {
-        let heard_ms = self.connection.lock().heartbeat().map_or(0, |heartbeat| heartbeat.heard_ms());
-        now_ms.saturating_sub(heard_ms) > self.timeout_ms / 2
+    pub(in super::super) fn is_silent(&self, now: time::Instant) -> bool {
+        let heard_at =
+            self.connection.lock().heartbeat().map_or(time::Instant::ORIGIN, |heartbeat| heartbeat.heard_at());
+        now.since(heard_at) > self.timeout / 2
     }
 }
 
@@ -46,9 +48,9 @@ pub(in super::super) fn present_clients(view: &ServerView) -> Vec<PresentClient>
     for slice in connected_here(view).chunks(SESSIONS_AT_ONCE) {
         let database = view.database.read();
         clients.extend(slice.iter().map(|(session, connection)| {
-            let timeout_ms = u64::try_from(connection.lock().timeout_ms()).unwrap_or(0);
+            let timeout = connection.lock().timeout().duration();
             let obstacle = if database.sessions().contains_key(session) {
-                (timeout_ms < TIMEOUT_MS_MIN).then_some("its session timeout is too short to reconnect safely")
+                (timeout < TIMEOUT_MIN).then_some("its session timeout is too short to reconnect safely")
             } else {
                 Some("it has a local session, which no other server knows")
             };
@@ -57,7 +59,7 @@ pub(in super::super) fn present_clients(view: &ServerView) -> Vec<PresentClient>
             PresentClient {
                 connection: Arc::clone(connection),
                 session: *session,
-                timeout_ms,
+                timeout,
                 has_ephemerals,
                 resumes_session: !is_clickhouse && !is_clickhouse_replica(database.tree(), *session),
                 obstacle,

@@ -29,7 +29,7 @@ pub(super) async fn run(view: ServerView, number: u64, pace: ClosingPace, steps:
 }
 
 fn next_step(view: &ServerView, steps: &Mutex<DrainSteps>) -> DrainStep {
-    steps.lock().next(view.clock.now().steady_ms, view.mode())
+    steps.lock().next(view.clock.now().instant, view.mode())
 }
 
 fn is_current(view: &ServerView, number: u64) -> bool {
@@ -45,7 +45,7 @@ async fn send_away(view: &ServerView, number: u64, mut pace: ClosingPace, steps:
             if !pace.wait(deadline).await || !may_close() {
                 break;
             }
-            if !client.is_silent(view.clock.now().steady_ms) {
+            if !client.is_silent(view.clock.now().instant) {
                 close(view, &client);
                 pace.count();
             }
@@ -74,8 +74,8 @@ fn close(view: &ServerView, client: &PresentClient) {
     view.connections.drain.with_departures(|departures| {
         let departure = Departure {
             address: client.connection.address(),
-            closed_ms: view.clock.now().steady_ms,
-            timeout_ms: client.timeout_ms,
+            closed_at: view.clock.now().instant,
+            timeout: client.timeout,
             state: DepartureState::Leaving,
             closings: departures.get(&client.session).map_or(1, |earlier| earlier.closings.saturating_add(1)),
             was_refused: false,
@@ -117,7 +117,7 @@ fn set_paused(view: &ServerView, is_paused: bool) {
 async fn settle(view: &ServerView, overview: &Overview, destinations: &[i64]) {
     let drain = &view.connections.drain;
     let here: HashSet<_> = connected_here(view).into_iter().map(|(session, _)| session).collect();
-    let now_ms = view.clock.now().steady_ms;
+    let now = view.clock.now().instant;
     let mut away = Vec::new();
     drain.with_departures(|departures| {
         for (session, departure) in departures.iter_mut().filter(|(_, departure)| departure.is_open()) {
@@ -125,7 +125,7 @@ async fn settle(view: &ServerView, overview: &Overview, destinations: &[i64]) {
                 away.push(*session);
             } else if departure.state == DepartureState::Leaving {
                 // Its last requests are still in flight.
-                departure.closed_ms = now_ms;
+                departure.closed_at = now;
             }
         }
     });
@@ -139,14 +139,14 @@ async fn settle(view: &ServerView, overview: &Overview, destinations: &[i64]) {
         ended.extend(slice.iter().filter(|session| !database.sessions().contains_key(session)));
     }
     // A new leader restarts all timeouts, and expires sessions on its next tick.
-    let (role_ms, slack_ms) = (view.role_status.read().since_ms, 2 * view.settings.get().tick_ms);
+    let (role_since, slack) = (view.role_status.read().serving_since, 2 * view.settings.get().tick());
     drain.with_departures(|departures| {
         for session in &away {
             let Some(departure) = departures.get_mut(session).filter(|departure| departure.is_open()) else { continue };
             let is_leaving = departure.state == DepartureState::Leaving;
-            let has_outlived = now_ms > departure.closed_ms.max(role_ms) + departure.timeout_ms + slack_ms;
+            let has_outlived = now > departure.closed_at.max(role_since) + departure.timeout + slack;
             if ended.contains(session) {
-                let is_overdue = view.clock.now().steady_ms >= departure.closed_ms + departure.timeout_ms;
+                let is_overdue = view.clock.now().instant >= departure.closed_at + departure.timeout;
                 let has_expired = is_leaving && (is_overdue || !departure.is_awaited);
                 departure.state = if has_expired { DepartureState::Expired } else { DepartureState::Left };
             } else if elsewhere.contains(session) || is_leaving && has_outlived {

@@ -9,12 +9,13 @@ use super::super::sessions::{connected_at, connected_here};
 use super::super::survey::destinations;
 use crate::net::Comebacks;
 use crate::server::admin::view::ServerView;
+use crate::time::{Instant, Millis};
 use crate::wire::ids::{ConnectionId, SessionId};
 
-/// A session that is connected nowhere after this time counts as lost, ms.
-const LOST_AFTER_MS: u64 = 10_000;
-/// If a member cannot be asked, a session is assumed to be there after this time, ms.
-const ASSUMED_AFTER_MS: u64 = 4000;
+/// A session that is connected nowhere after this time counts as lost.
+const LOST_AFTER: Millis = Millis(10_000);
+/// If a member cannot be asked, a session is assumed to be there after this time.
+const ASSUMED_AFTER: Millis = Millis(4000);
 
 /// What has become of a session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,8 +31,8 @@ pub(super) enum SessionFate {
 struct ClosedSession {
     connection: ConnectionId,
     address: IpAddr,
-    closed_ms: u64,
-    timeout_ms: u64,
+    closed_at: Instant,
+    timeout: Millis,
     fate: SessionFate,
 }
 
@@ -47,10 +48,10 @@ impl ClosedSessions {
         Self { sessions: HashMap::new(), earlier: view.database.read().sessions().keys().copied().collect() }
     }
 
-    pub(super) fn add(&mut self, client: &PresentClient, closed_ms: u64) {
+    pub(super) fn add(&mut self, client: &PresentClient, closed_at: Instant) {
         let (connection, address) = (client.connection.id, client.connection.address().ip());
         let closed =
-            ClosedSession { connection, address, closed_ms, timeout_ms: client.timeout_ms, fate: SessionFate::Unknown };
+            ClosedSession { connection, address, closed_at, timeout: client.timeout, fate: SessionFate::Unknown };
         self.sessions.insert(client.session, closed);
     }
 
@@ -65,33 +66,33 @@ impl ClosedSessions {
         let here: HashMap<_, _> = connected_here(view).into_iter().collect();
         let new_sessions = here.iter().filter(|(session, _)| self.earlier.binary_search(session).is_err());
         let with_new_session: HashSet<_> = new_sessions.map(|(_, connection)| connection.address().ip()).collect();
-        let now_ms = view.clock.now().steady_ms;
+        let now = view.clock.now().instant;
         comebacks.forget_resumed(|session| here.contains_key(session) || elsewhere.sessions.contains(session));
         for (session, closed) in &mut self.sessions {
-            let away_ms = now_ms.saturating_sub(closed.closed_ms);
+            let away = now.since(closed.closed_at);
             let may_be_unseen = !elsewhere.unasked.is_empty() && !with_new_session.contains(&closed.address);
             let fate = match here.get(session) {
                 Some(connection) if connection.id != closed.connection => SessionFate::CameBack,
                 // Its last requests are still in flight.
-                Some(_) if away_ms < LOST_AFTER_MS => SessionFate::Unknown,
+                Some(_) if away < LOST_AFTER => SessionFate::Unknown,
                 Some(_) => SessionFate::CameBack,
                 None if elsewhere.sessions.contains(session) => SessionFate::Moved,
                 None if closed.fate != SessionFate::Unknown => closed.fate,
                 None if !view.database.read().sessions().contains_key(session) => {
-                    if away_ms < closed.timeout_ms {
+                    if away < closed.timeout {
                         SessionFate::Moved
                     } else {
                         SessionFate::Lost
                     }
                 }
-                None if may_be_unseen && away_ms >= ASSUMED_AFTER_MS => SessionFate::Moved,
-                None if away_ms >= LOST_AFTER_MS => SessionFate::Lost,
+                None if may_be_unseen && away >= ASSUMED_AFTER => SessionFate::Moved,
+                None if away >= LOST_AFTER => SessionFate::Lost,
                 None => SessionFate::Unknown,
             };
             match fate {
                 _ if fate == closed.fate => {}
-                SessionFate::CameBack => comebacks.add(*session, now_ms),
-                SessionFate::Lost => comebacks.add_lost(*session, closed.address, now_ms),
+                SessionFate::CameBack => comebacks.add(*session, now),
+                SessionFate::Lost => comebacks.add_lost(*session, closed.address, now),
                 SessionFate::Unknown | SessionFate::Moved => {}
             }
             closed.fate = fate;

@@ -13,6 +13,7 @@ use crate::database::pipeline::{ClientConnection, Database};
 use crate::database::tree::{ZnodeOwner, ZnodeRef};
 use crate::net::is_own_connection;
 use crate::server::admin::view::ServerView;
+use crate::time::Instant;
 use crate::wire::ids::SessionId;
 use crate::wire::proto::OpCode;
 
@@ -77,8 +78,7 @@ pub(super) async fn connected_rows(view: &ServerView, filter: &SessionFilter) ->
     if sessions.is_empty() {
         return Vec::new();
     }
-    let count =
-        |(_, connection): &ConnectedSession| (connection.info().statistics.received, view.clock.now().steady_ms);
+    let count = |(_, connection): &ConnectedSession| (connection.info().statistics.received, view.clock.now().instant);
     let before: Vec<_> = sessions.iter().map(count).collect();
     tokio::time::sleep(RATE_INTERVAL).await;
     let mut rows = Vec::new();
@@ -93,12 +93,12 @@ pub(super) async fn connected_rows(view: &ServerView, filter: &SessionFilter) ->
     rows
 }
 
-/// `before` is the number of the connection's requests at an earlier time, and that time in ms.
+/// `before` is the number of the connection's requests at an earlier time, and that time.
 fn row(
     view: &ServerView,
     database: &Database,
     (session, connection): &ConnectedSession,
-    before: (u64, u64),
+    before: (u64, Instant),
 ) -> SessionRow {
     let (info, now) = (connection.info(), view.clock.now());
     let requests = info.statistics.received.saturating_sub(before.0);
@@ -111,11 +111,11 @@ fn row(
         address: Some(info.address.to_string()),
         identities,
         certificate_valid_from: view.connections.certificate_validity(connection.id).map(|valid| valid.not_before),
-        age_ms: Some(u64::try_from(now.wall_ms - info.established_ms).unwrap_or(0)),
-        timeout_ms: info.timeout_ms,
+        age_ms: Some(now.wall.since(info.established_at).0),
+        timeout_ms: info.timeout.0,
         ephemerals: database.tree().num_ephemerals_of(*session),
         watches: info.watcher.map_or(0, |watcher| database.with_watches(|watches| watches.num_paths_of(watcher))),
-        requests_per_second: if is_idle { 0 } else { requests * 1000 / now.steady_ms.saturating_sub(before.1).max(1) },
+        requests_per_second: if is_idle { 0 } else { requests * 1000 / now.since(before.1).0.max(1) },
         local: !database.sessions().contains_key(session),
     }
 }
@@ -139,7 +139,7 @@ fn shortened(text: &str, bytes_max: usize) -> String {
 
 /// What every member knows of a global session; `None` if there is no such session.
 pub(super) fn unconnected_row(database: &Database, session: SessionId) -> Option<SessionRow> {
-    let (timeout_ms, ephemerals) = (*database.sessions().get(&session)?, database.tree().num_ephemerals_of(session));
+    let (timeout_ms, ephemerals) = (database.sessions().get(&session)?.0, database.tree().num_ephemerals_of(session));
     Some(SessionRow { id: SessionIdText(session), timeout_ms, ephemerals, ..SessionRow::default() })
 }
 

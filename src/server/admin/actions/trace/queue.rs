@@ -107,7 +107,7 @@ impl TraceSink for TraceQueue {
             return;
         }
         let line = TraceLine {
-            time_ms: self.clock.now().wall_ms,
+            time_ms: self.clock.now().wall.unix_millis(),
             member: self.member,
             kind: event.kind,
             session: (event.session != SessionId::NONE).then(|| event.session.to_string()),
@@ -119,7 +119,7 @@ impl TraceSink for TraceQueue {
             watch: event.watch,
             result: event.result.map(str::to_owned),
             bytes: event.bytes,
-            latency_ms: event.latency_ms,
+            latency_ms: event.latency.map(|latency| latency.0),
         };
         self.lines.lock().push_back(line);
     }

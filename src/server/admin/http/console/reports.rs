@@ -149,7 +149,7 @@ async fn of_all(
         Arc::new(join_all(answers).await)
     };
     let (members, age) = shared.get(AGE_MAX, load).await;
-    json!({ "members": *members, "age_ms": age.as_millis() as u64, "now_ms": admin.view.clock.now().wall_ms })
+    json!({ "members": *members, "age_ms": age.as_millis() as u64, "now_ms": admin.view.clock.now().wall.unix_millis() })
 }
 
 async fn ask(connector: &Connector, member: &Member, command: &str) -> Result<Value, String> {
