@@ -18,6 +18,20 @@ fn a_request_that_is_too_long_is_logged_with_its_path_and_the_limit() {
 }
 
 #[test]
+fn what_apaches_nagios_check_reads_of_a_leaders_mntr_has_apaches_gauges() {
+    let ensemble = Ensemble::start(3, "4lw.commands.whitelist=*\n");
+    let answer = eventually("a leader answers", || {
+        let mut answers = ensemble.sids().filter_map(|sid| ensemble[sid].four_letter_word("mntr").ok());
+        answers.find(|answer| answer.contains("zk_server_state\tleader"))
+    });
+    // The rest of its 2,048 bytes is room for the longer numbers of a busy server.
+    let start = &answer[..1536];
+    for name in ["avg_latency", "znode_count", "max_file_descriptor_count", "synced_followers", "pending_syncs"] {
+        assert!(start.contains(&format!("\nzk_{name}\t")), "{name} is missing in {start}");
+    }
+}
+
+#[test]
 fn status_says_what_the_loss_of_a_member_means() {
     let mut ensemble = Ensemble::start(3, "");
     let status = |ensemble: &Ensemble, wait: &str| {

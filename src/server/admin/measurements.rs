@@ -38,8 +38,9 @@ impl MeasuredValues {
         let role_status = Arc::clone(&view.role_status.read());
         let report = view.event_loop.report();
         let mut gauges = gauges(view, &report);
-        gauges.extend(zkd_gauges(view));
         put_quorum(view, &role_status, &report, &mut gauges);
+        // Apache's names come first, because its scripts for Nagios, Cacti and Ganglia read only 2,048 bytes of `mntr`.
+        gauges.extend(zkd_gauges(view));
         Self { head: head(&role_status), gauges, sets: quotas(view) }
     }
 }
