@@ -82,6 +82,15 @@ fn judge(members: &[Member], is_complete: bool) -> Verdict {
             "Writable. Cannot tell whether the ensemble would tolerate a failure: this leader does not list the members, so \
              name all of them.",
         ),
+        // As for a standalone server, nothing that could be waited for would make it tolerate a failure.
+        (None, Some(_))
+            if problems.is_empty() && is_complete && members.iter().filter(|one| one.voter).count() == 1 =>
+        {
+            (
+                Level::Healthy,
+                "Healthy: all members are up. There is only one voter, so its failure would stop the service.",
+            )
+        }
         (None, Some(leader)) if !survives(leader, members) => {
             (Level::AtRisk, "Writable, but one more failure would lose the quorum.")
         }
@@ -318,6 +327,12 @@ mod tests {
                     "Server 1 is looking for a leader or loading its data. Server 2 does not answer (connection refused). {away} \
                      No quorum: writes are not possible."
                 ),
+            ),
+            (
+                ensemble(["leader"]),
+                Level::Healthy,
+                "Healthy: all members are up. There is only one voter, so its failure would stop the service."
+                    .to_owned(),
             ),
             (ensemble(["standalone"]), Level::Healthy, "Healthy: this is a standalone server.".to_owned()),
         ] {
