@@ -9,6 +9,7 @@ pub mod cli;
 pub mod client;
 pub mod disk;
 mod free_pages;
+mod jvm_options;
 pub mod net;
 mod platform;
 pub mod security;

@@ -54,15 +54,13 @@ find_other_server() {
     fi
 }
 
-# $1 is the result of find_other_server.
+# $1 is the result of find_other_server. docs/migration.md has the same procedure.
 explain_other_server() {
     cat <<END
 zkd: the service is not enabled and not started, because $1.
-zkd: To replace another ZooKeeper server, or to continue with existing data:
-zkd:   1. Stop and disable the other server. Two servers must never use the same data.
-zkd:   2. Make sure that $conf/zoo.cfg has its configuration, with all server.N entries.
-zkd:   3. Give dataDir and dataLogDir to the user zookeeper.
-zkd:   4. zkd migrate check --config $conf/zoo.cfg && systemctl enable --now zkd
+zkd: To replace Apache ZooKeeper, leave it running, and follow what this command prints:
+zkd:   sudo zkd migrate check
+zkd: To continue with zkd's own data, add --config and the path of their zoo.cfg.
 END
 }
 

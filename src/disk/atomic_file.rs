@@ -32,8 +32,7 @@ pub fn replace_file(path: &Path, like: &Path, bytes: &[u8]) -> io::Result<()> {
     let (Some(dir), Some(name)) = (path.parent(), path.file_name().and_then(OsStr::to_str)) else {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a valid file name"));
     };
-    let like = fs::metadata(like)?;
-    let mut file = NewFile::create_by(dir, name, |path| create_file_like(path, &like))?;
+    let mut file = NewFile::create_by(dir, name, |path| create_file_like(path, like))?;
     file.write_all(bytes)?;
     file.finish().map(drop)
 }

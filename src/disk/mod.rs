@@ -33,6 +33,7 @@ pub use load_database::{load_database, load_database_timed, load_database_until}
 pub use loader_threads::LoaderThreads;
 pub use log_padding::free_padding;
 pub use log_writer::{FlushConfig, LogOptions, LogReport, LogWriter, LogWriterStopped, WaitedTxns, WriterThread};
+pub(crate) use own_files::access_control_list;
 pub(crate) use own_files::create_file;
 pub use own_files::{create_directory, open_unshared};
 pub use read_only_disk::ReadOnlyDisk;

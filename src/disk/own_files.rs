@@ -2,36 +2,63 @@
 
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{Mode, OFlags, XattrFlags};
 
 use super::atomic_file::{replace, sync_dir};
 use super::volume::{Volume, is_out_of_space};
 
+const ACCESS_CONTROL_LIST: &str = "system.posix_acl_access";
+const SELINUX_LABEL: &str = "security.selinux";
+/// Linux stores no longer value in an extended attribute.
+const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
+
 /// Creates an empty file in place of any other of that name. If root creates it, it belongs to the owner of its directory: after
 /// one start as root, the server's own user must still be able to read it.
 pub(crate) fn create_file(path: &Path) -> io::Result<File> {
-    let file = create_new(path)?;
+    let file = create_new(path, 0o666)?;
     give_away(&file, &fs::metadata(parent(path))?);
     Ok(file)
 }
 
-/// The same for a file with the owner and the permissions of another one.
-pub(super) fn create_file_like(path: &Path, like: &Metadata) -> io::Result<File> {
-    let file = create_new(path)?;
-    file.set_permissions(like.permissions())?;
-    give_away(&file, like);
+/// The same for a file with the owner, the permissions, the access control list and the SELinux label of another one, as far as
+/// this user may set them.
+pub(super) fn create_file_like(path: &Path, like: &Path) -> io::Result<File> {
+    let model = fs::metadata(like)?;
+    // Nobody else may open it before it has its permissions, because an open file stays readable.
+    let file = create_new(path, 0o600)?;
+    give_away(&file, &model);
+    let _if_a_member = fchown(&file, None, Some(model.gid()));
+    // The directory may have passed on a list of its own.
+    let _if_it_has_one = rustix::fs::fremovexattr(&file, ACCESS_CONTROL_LIST);
+    file.set_permissions(model.permissions())?;
+    for name in [ACCESS_CONTROL_LIST, SELINUX_LABEL] {
+        if let Some(value) = attribute(like, name) {
+            let _if_permitted = rustix::fs::fsetxattr(&file, name, &value, XattrFlags::empty());
+        }
+    }
     Ok(file)
 }
 
+/// A file's access control list as the kernel stores it; `None` if its mode says all.
+pub(crate) fn access_control_list(path: &Path) -> Option<Vec<u8>> {
+    attribute(path, ACCESS_CONTROL_LIST)
+}
+
+fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
+    let mut value = vec![0_u8; ATTRIBUTE_BYTES_MAX];
+    let length = rustix::fs::getxattr(path, name, value.as_mut_slice()).ok()?;
+    value.truncate(length);
+    Some(value)
+}
+
 /// It follows no link, so that root neither overwrites nor gives away the file that a link leads to.
-fn create_new(path: &Path) -> io::Result<File> {
-    let created = match File::create_new(path) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            fs::remove_file(path).and_then(|()| File::create_new(path))
-        }
+fn create_new(path: &Path, mode: u32) -> io::Result<File> {
+    let create = || File::options().read(true).write(true).create_new(true).mode(mode).open(path);
+    let created = match create() {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => fs::remove_file(path).and_then(|()| create()),
         created => created,
     };
     created.map_err(|error| name_inodes(error, parent(path)))
@@ -120,6 +147,31 @@ mod tests {
         fs::hard_link(&path, &link).expect("links");
         open_unshared(&path, 3).and_then(|mut file| file.write_all(b"x")).expect("writes");
         assert_eq!([read(&path), read(&link)], ["xbc", "abcd"]);
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_file_like_another_has_its_access_control_list_and_not_the_directorys() {
+        /// The kernel's form of a list that lets the owner and this user read.
+        fn list(user: u32) -> Vec<u8> {
+            let mut bytes = 2_u32.to_le_bytes().to_vec();
+            for (tag, rights, id) in
+                [(1_u16, 6_u16, u32::MAX), (2, 4, user), (4, 0, u32::MAX), (16, 4, u32::MAX), (32, 0, u32::MAX)]
+            {
+                bytes.extend([&tag.to_le_bytes()[..], &rights.to_le_bytes(), &id.to_le_bytes()].concat());
+            }
+            bytes
+        }
+        let dir = tempfile::tempdir().expect("a directory");
+        let [plain, listed, new] = ["plain", "listed", "new"].map(|name| dir.path().join(name));
+        fs::write(&plain, "").and_then(|()| fs::write(&listed, "")).expect("writes");
+        rustix::fs::setxattr(&listed, ACCESS_CONTROL_LIST, &list(7), XattrFlags::empty())
+            .expect("a file system with lists");
+        rustix::fs::setxattr(dir.path(), "system.posix_acl_default", &list(8), XattrFlags::empty()).expect("sets");
+        for (like, expected) in [(&listed, Some(list(7))), (&plain, None)] {
+            create_file_like(&new, like).expect("creates");
+            assert_eq!(access_control_list(&new), expected);
+        }
     }
 
     #[test]

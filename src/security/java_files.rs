@@ -7,7 +7,8 @@ use std::{env, fs};
 
 use percent_encoding::percent_decode;
 
-use crate::config::{JVM_VARIABLES, JavaProperties, KerberosConfig, all_jvm_properties, path_of_url};
+use crate::config::{JavaProperties, KerberosConfig, path_of_url};
+use crate::jvm_options::JvmOptions;
 
 /// The properties that a JVM would have on this machine: its own, and the `-D` options in the variables `flags`, of which later ones
 /// take precedence. `variable` gets the value of an environment variable.
@@ -27,8 +28,8 @@ pub(crate) fn system_properties(flags: &[&str], variable: &dyn Fn(&str) -> Optio
     for (name, value) in own.iter().filter_map(|(name, value)| Some((name, value.as_ref()?))) {
         properties.set(name, value);
     }
-    for flags in JVM_VARIABLES.iter().chain(flags).filter_map(|name| variable(name)) {
-        all_jvm_properties(&flags).iter().for_each(|(name, value)| properties.set(name, value));
+    for (name, value) in JvmOptions::of_script(flags, variable).properties() {
+        properties.set(&name, &value);
     }
     properties
 }

@@ -3,7 +3,8 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
-use crate::config::{ClientConfig, is_zookeeper_property, jvm_properties};
+use crate::config::{ClientConfig, is_zookeeper_property};
+use crate::jvm_options::{JVM_VARIABLES, JvmOptions, Variables};
 use crate::security::java_files::{locate_login_files, system_properties};
 use crate::server::config_files;
 use crate::terminal::print_error_line;
@@ -14,7 +15,27 @@ pub(crate) const FLAGS: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
 
 /// The properties of ZooKeeper in [`FLAGS`].
 pub(crate) fn flags_of_environment() -> Vec<(String, String)> {
-    FLAGS.iter().flat_map(|name| jvm_properties(&env::var(name).unwrap_or_default())).collect()
+    let mut flags = client_properties(&FLAGS, &|name| env::var(name).ok());
+    flags.retain(|(name, _)| is_zookeeper_property(name));
+    flags
+}
+
+/// The properties that these variables set for a client. Prints what cannot be read.
+pub(crate) fn client_properties(names: &[&str], variable: Variables<'_>) -> Vec<(String, String)> {
+    // On a server's host, the JVM's own variables usually hold the server's settings.
+    let only_named = |name: &str| if JVM_VARIABLES.contains(&name) { None } else { variable(name) };
+    let jvm = JvmOptions::of_script(names, &only_named);
+    for why in &jvm.unreadable {
+        print_error_line(format!("zkd: {}", Safe(why)));
+    }
+    let mut properties = Vec::new();
+    for (name, value) in jvm.properties() {
+        properties.retain(|(earlier, _)| *earlier != name);
+        if !value.is_empty() {
+            properties.push((name, value));
+        }
+    }
+    properties
 }
 
 /// The file with a client's settings: the one on the command line, or else the one in the environment.

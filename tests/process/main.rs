@@ -41,6 +41,8 @@ mod members;
 mod members_with_tls;
 mod metrics_https;
 mod migrate;
+#[cfg(target_os = "linux")]
+mod migrate_options;
 mod misread_directories;
 mod monitoring;
 mod multi_read_limits;

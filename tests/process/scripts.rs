@@ -177,16 +177,28 @@ fn a_closed_output_pipe_is_no_error() {
 }
 
 #[test]
-fn migrate_check_uses_the_settings_of_zookeeper_env() {
-    let server = Server::new("");
-    fs::create_dir(server.data_dir().join("version-2")).expect("a new directory");
-    let lines = format!(
-        "X=5\nexport JVMFLAGS=\"-Dzookeeper.tickTime=${{X}}00 -Dzookeeper.DigestAuthenticationProvider.superDigest={SUPER}\"\n"
-    );
-    fs::write(server.config_file().with_file_name("zookeeper-env.sh"), lines).expect("written");
-    let report = zkd().args(["migrate", "check", "--config"]).arg(server.config_file()).output().expect("zkd runs");
-    let report = text(&report.stdout);
-    assert!(report.contains("tickTime=500") && report.contains("superDigest=(hidden)"), "{report}");
+fn the_script_reads_options_as_java_does_or_starts_no_server() {
+    let place = Place::new("jute.maxbuffer=5000\nsnapCount=7\n");
+    let options = place.dir().join("jvm.options");
+    fs::write(&options, "-Djute.maxbuffer=8000 -Dzookeeper.snapCount=9 # -Dzookeeper.skipACL=yes").expect("written");
+    let print_command = |name: &str, value: &str| {
+        zkd()
+            .arg("server")
+            .arg("--config")
+            .arg(place.dir())
+            .arg("print-cmd")
+            .arg(place.server.config_file())
+            .env(name, value)
+            .output()
+            .expect("zkd runs")
+    };
+    let quoted = print_command("JAVA_TOOL_OPTIONS", "\"-Dzookeeper.enforce.auth.enabled=true\"");
+    assert!(text(&quoted.stdout).contains("zookeeper.enforce.auth.enabled=true"), "{quoted:?}");
+    let in_file = text(&print_command("SERVER_JVMFLAGS", &format!("@{}", options.display())).stdout);
+    assert!(in_file.contains("jute.maxbuffer=8000"), "Apache ignores that line: {in_file}");
+    assert!(!in_file.contains("snapCount") && !in_file.contains("skipACL"), "{in_file}");
+    let missing = print_command("SERVER_JVMFLAGS", "@/no/such.options");
+    assert!(!missing.status.success() && text(&missing.stderr).contains("/no/such.options"), "{missing:?}");
 }
 
 #[test]

@@ -34,6 +34,7 @@ const LAYERS: &[&str] = &[
     "operations",
     FIRST_WITH_IO,
     "free_pages",
+    "jvm_options",
     "workers",
     "sockets",
     "security",

@@ -4,31 +4,31 @@ use std::collections::BTreeSet;
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use super::units::ServiceUnit;
+use super::accounts::Account;
+use super::units::{ServiceUnit, unit_word};
 use crate::config::{AcceptedLogins, Config, OwnLogin, TlsSettings};
+use crate::disk::access_control_list;
 
 const HOMES: [&str; 3] = ["/home", "/root", "/run/user"];
 const READ: u32 = 4;
 const WRITE: u32 = 2;
 const ENTER: u32 = 1;
-
-/// The unit that zkd comes with.
-pub(super) fn shipped_unit() -> ServiceUnit {
-    ServiceUnit::parse("zkd.service", include_str!("../../../conf/zkd.service"))
-}
+/// Linux follows no more links in one path.
+const LINKS_MAX: usize = 40;
 
 /// A file or directory that the server uses.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct UsedPath {
+pub(super) struct UsedPath {
     /// Without links.
-    path: PathBuf,
+    pub(super) path: PathBuf,
+    /// The links on the way to it. The server must be able to see each.
+    links: Vec<PathBuf>,
     is_written: bool,
 }
 
 impl UsedPath {
-    fn all(config: &Config, file: &Path) -> BTreeSet<Self> {
+    pub(super) fn all(config: &Config, file: &Path) -> BTreeSet<Self> {
         let rewritten = fs::canonicalize(file).ok().filter(|_| config.reconfig && config.is_distributed());
         let written =
             [&config.data_dir, config.log_dir()].into_iter().chain(rewritten.as_deref().and_then(Path::parent));
@@ -49,168 +49,141 @@ impl UsedPath {
         let named = [&config.dynamic_file, &config.sasl.file, &config.kerberos.file, &config.quorum.oracle];
         let read =
             named.into_iter().filter_map(Option::as_deref).chain([file]).chain(stores).chain(services).chain(own);
-        let written: Vec<_> = written.collect();
-        let databases = written
-            .iter()
-            .map(|dir| dir.join("version-2"))
-            .filter(|database| database.is_symlink())
-            .collect::<Vec<_>>();
-        let all = written
-            .into_iter()
-            .chain(databases.iter().map(PathBuf::as_path))
-            .map(|path| (path, true))
-            .chain(read.map(|path| (path, false)));
-        all.filter_map(|(path, is_written)| Some(Self { path: fs::canonicalize(path).ok()?, is_written })).collect()
+        let mut all = BTreeSet::new();
+        for dir in written {
+            all.extend(Self::find(dir).map(Self::written));
+            let database = dir.join("version-2");
+            if database.is_symlink() {
+                all.extend(Self::find(&database).map(Self::written));
+            }
+        }
+        all.extend(read.filter_map(Self::find));
+        all
     }
 
-    const fn verb(&self) -> &'static str {
+    /// `None` if it does not exist.
+    fn find(named: &Path) -> Option<Self> {
+        let path = fs::canonicalize(named).ok()?;
+        let mut links = Vec::new();
+        let mut unresolved = vec![std::path::absolute(named).ok()?];
+        while let Some(next) = unresolved.pop()
+            && links.len() < LINKS_MAX
+        {
+            for link in next.ancestors().filter(|part| part.is_symlink()) {
+                let directory = fs::canonicalize(link.parent()?).ok()?;
+                let real = directory.join(link.file_name()?);
+                if !links.contains(&real) {
+                    unresolved.push(directory.join(fs::read_link(link).ok()?));
+                    links.push(real);
+                }
+            }
+        }
+        Some(Self { path, links, is_written: false })
+    }
+
+    fn written(self) -> Self {
+        Self { is_written: true, ..self }
+    }
+
+    pub(super) const fn verb(&self) -> &'static str {
         if self.is_written { "write to" } else { "read" }
     }
+
+    /// The directives that the unit needs so that its sandbox allows this use.
+    pub(super) fn sandbox_override(&self, unit: &ServiceUnit) -> Vec<String> {
+        let mut lines = Vec::new();
+        for place in self.links.iter().chain([&self.path]) {
+            lines.extend(lines_that_show(unit, place));
+        }
+        if self.is_written && is_read_only(unit, &self.path) {
+            lines.push(format!("ReadWritePaths={}", unit_word(&self.path.to_string_lossy())));
+        }
+        lines
+    }
+
+    /// The first file or directory whose permissions keep an account from this use. Root is an account like any other, because
+    /// zkd's unit takes its capabilities away.
+    pub(super) fn forbidden_for(&self, account: &Account) -> Option<PathBuf> {
+        let lacks = |path: &Path, wanted: u32| {
+            let is_denied = fs::metadata(path).is_ok_and(|file| rights(account, &file) & wanted != wanted);
+            // An access control list may allow more than the mode.
+            is_denied && access_control_list(path).is_none()
+        };
+        for place in self.links.iter().chain([&self.path]) {
+            if place.ancestors().skip(1).any(|dir| lacks(dir, ENTER)) {
+                return Some(place.clone());
+            }
+        }
+        if !self.is_written {
+            return lacks(&self.path, READ).then(|| self.path.clone());
+        }
+        let database = self.path.join("version-2");
+        if let Some(dir) = [&self.path, &database].into_iter().find(|dir| lacks(dir, READ | WRITE | ENTER)) {
+            return Some(dir.clone());
+        }
+        let files = fs::read_dir(&database).into_iter().flatten().flatten().map(|entry| entry.path());
+        files.chain([self.path.join("myid")]).find(|file| lacks(file, READ))
+    }
 }
 
-/// What the unit's sandbox forbids, each with the override that allows it.
-pub(super) fn sandbox_problems(unit: &ServiceUnit, config: &Config, file: &Path) -> Vec<String> {
-    let problem = |used: &UsedPath| {
-        let (lines, name) = (sandbox_override(unit, used), &unit.name);
-        let (verb, path) = (used.verb(), used.path.display());
-        (!lines.is_empty()).then(|| {
-            format!(
-                "the service {name} may not {verb} {path}; run `systemctl edit {name}`, and add:\n[Service]\n{}",
-                lines.join("\n")
-            )
-        })
-    };
-    UsedPath::all(config, file).iter().filter_map(problem).collect()
+fn rights(account: &Account, file: &Metadata) -> u32 {
+    if account.user == file.uid() {
+        file.mode() >> 6
+    } else if account.is_in(file.gid()) {
+        file.mode() >> 3
+    } else {
+        file.mode()
+    }
 }
 
-fn sandbox_override(unit: &ServiceUnit, used: &UsedPath) -> Vec<String> {
-    let is_below = |dirs: &[&str]| dirs.iter().any(|dir| used.path.starts_with(dir));
-    let is_on = |key: &str| unit.value(key).is_some_and(|value| !["no", "false", "off", "0"].contains(&value));
-    // The depth of the deepest directory of these directives that contains the path.
-    let depth = |keys: &[&str], base: &str| {
-        let listed = keys.iter().flat_map(|key| unit.list(key));
-        let paths = listed.filter_map(|path| {
-            fs::canonicalize(Path::new(base).join(path.trim_start_matches(['-', '+']).split(':').next()?)).ok()
-        });
-        paths.filter(|dir| used.path.starts_with(dir)).map(|dir| dir.components().count()).max()
-    };
-    let is_bound = depth(&["BindPaths", "BindReadOnlyPaths"], "/").is_some();
+/// The directives without which the sandbox hides a path.
+fn lines_that_show(unit: &ServiceUnit, path: &Path) -> Vec<String> {
+    let is_bound = depth(unit, &["BindPaths", "BindReadOnlyPaths"], "/", path).is_some();
     let mut lines = Vec::new();
-    let home = unit.value("ProtectHome").filter(|_| is_on("ProtectHome") && is_below(&HOMES));
-    if home.is_some_and(|how| how != "read-only" && !(how == "tmpfs" && is_bound)) {
+    let hides_homes = match unit.value("ProtectHome") {
+        Some("read-only") => false,
+        Some("tmpfs") => !is_bound,
+        Some(_) | None => unit.is_on("ProtectHome"),
+    };
+    if hides_homes && is_below(path, &HOMES) {
         lines.push("ProtectHome=read-only".to_owned());
     }
-    if is_on("PrivateTmp") && is_below(&["/tmp", "/var/tmp"]) && !is_bound {
+    if unit.is_on("PrivateTmp") && is_below(path, &["/tmp", "/var/tmp"]) && !is_bound {
         lines.push("PrivateTmp=false".to_owned());
     }
-    if depth(&["InaccessiblePaths", "InaccessibleDirectories"], "/").is_some() {
+    if depth(unit, &["InaccessiblePaths", "InaccessibleDirectories"], "/", path).is_some() {
         lines.push("InaccessiblePaths=".to_owned());
-    }
-    let is_protected = match unit.value("ProtectSystem").filter(|_| is_on("ProtectSystem")) {
-        Some("strict") => !is_below(&["/dev"]),
-        Some("full") => is_below(&["/usr", "/boot", "/efi", "/etc"]),
-        Some(_) => is_below(&["/usr", "/boot", "/efi"]),
-        None => false,
-    };
-    let read_only =
-        depth(&["ReadOnlyPaths", "ReadOnlyDirectories"], "/").or_else(|| (is_protected || home.is_some()).then_some(0));
-    let writable = depth(&["ReadWritePaths", "ReadWriteDirectories", "BindPaths"], "/")
-        .max(depth(&["StateDirectory"], "/var/lib"));
-    if used.is_written && read_only > writable {
-        let path = used.path.display().to_string().replace('%', "%%");
-        lines.push(if path.contains(' ') {
-            format!("ReadWritePaths=\"{path}\"")
-        } else {
-            format!("ReadWritePaths={path}")
-        });
     }
     lines
 }
 
-/// What the permissions of the files forbid the unit's user.
-pub(super) fn user_problems(unit: &ServiceUnit, config: &Config, file: &Path) -> Vec<String> {
-    let (Some(user), name) = (unit.value("User"), &unit.name) else { return Vec::new() };
-    let owner = fs::metadata(&config.data_dir).ok().filter(|data| data.uid() != 0);
-    let other_user = |own: Option<u32>| match owner.as_ref().filter(|data| Some(data.uid()) != own) {
-        Some(data) => format!(
-            "; to run it as the owner of dataDir, run `systemctl edit {name}`, and add:\n[Service]\nUser={}\nGroup={}",
-            output("id", &["-un", &data.uid().to_string()]).unwrap_or_else(|| data.uid().to_string()),
-            data.gid()
-        ),
-        None => format!("; give the user {user} access"),
+/// Of the directives that cover a path, the one for the deepest directory applies.
+fn is_read_only(unit: &ServiceUnit, path: &Path) -> bool {
+    let is_system = match unit.value("ProtectSystem") {
+        Some("strict") => !is_below(path, &["/dev"]),
+        Some("full") => is_below(path, &["/usr", "/boot", "/efi", "/etc"]),
+        Some(_) | None => unit.is_on("ProtectSystem") && is_below(path, &["/usr", "/boot", "/efi"]),
     };
-    let Some(account) = ServiceAccount::of(unit, user) else {
-        return vec![format!("the service {name} runs as the user {user}, who does not exist{}", other_user(None))];
-    };
-    let problem = |used: &UsedPath| {
-        let path = account.forbidden(used)?;
-        Some(format!(
-            "the service {name} runs as {user}, who may not {} {}{}",
-            used.verb(),
-            path.display(),
-            other_user(Some(account.user))
-        ))
-    };
-    UsedPath::all(config, file).iter().filter_map(problem).collect()
+    let is_home = unit.is_on("ProtectHome") && is_below(path, &HOMES);
+    let protected = (is_system || is_home).then_some(0);
+    let read_only = depth(unit, &["ReadOnlyPaths", "ReadOnlyDirectories"], "/", path).or(protected);
+    let writable = depth(unit, &["ReadWritePaths", "ReadWriteDirectories", "BindPaths"], "/", path);
+    let state = depth(unit, &["StateDirectory"], "/var/lib", path);
+    read_only > writable.max(state)
 }
 
-struct ServiceAccount {
-    user: u32,
-    groups: Vec<u32>,
+fn is_below(path: &Path, dirs: &[&str]) -> bool {
+    dirs.iter().any(|dir| path.starts_with(dir))
 }
 
-impl ServiceAccount {
-    /// Asks the system's programs, because a static binary does not see users from LDAP.
-    fn of(unit: &ServiceUnit, user: &str) -> Option<Self> {
-        let group = |name: &str| {
-            name.parse().ok().or_else(|| output("getent", &["group", name])?.split(':').nth(2)?.parse().ok())
-        };
-        let own = output("id", &["-G", "--", user]).unwrap_or_default();
-        let added = [unit.list("Group"), unit.list("SupplementaryGroups")].concat();
-        let groups = own
-            .split(' ')
-            .chain(added.iter().map(String::as_str))
-            .filter(|name| !name.is_empty())
-            .filter_map(group)
-            .collect();
-        Some(Self { user: user.parse().ok().or_else(|| output("id", &["-u", "--", user])?.parse().ok())?, groups })
-    }
-
-    /// The first file or directory that keeps this user from using a path.
-    fn forbidden(&self, used: &UsedPath) -> Option<PathBuf> {
-        let database = used.path.join("version-2");
-        let mut needs: Vec<_> = used.path.ancestors().skip(1).map(|dir| (dir.to_owned(), ENTER)).collect();
-        if used.is_written {
-            let files = fs::read_dir(&database).into_iter().flatten().flatten().map(|entry| entry.path());
-            needs.extend([&used.path, &database].map(|dir| (dir.clone(), READ | WRITE | ENTER)));
-            needs.extend(files.chain([used.path.join("myid")]).map(|file| (file, READ)));
-        } else {
-            needs.push((used.path.clone(), READ));
-        }
-        // An access control list may allow more than the mode.
-        let has_list = |path: &Path| rustix::fs::getxattr(path, "system.posix_acl_access", &mut [0_u8; 0]).is_ok();
-        let is_forbidden = |(path, wanted): &(PathBuf, u32)| {
-            fs::metadata(path).is_ok_and(|file| self.rights(&file) & wanted != *wanted) && !has_list(path)
-        };
-        needs
-            .into_iter()
-            .find(is_forbidden)
-            .map(|(path, wanted)| if wanted == ENTER { used.path.clone() } else { path })
-    }
-
-    fn rights(&self, file: &Metadata) -> u32 {
-        match self.user {
-            0 => READ | WRITE | ENTER,
-            user if user == file.uid() => file.mode() >> 6,
-            _ if self.groups.contains(&file.gid()) => file.mode() >> 3,
-            _ => file.mode(),
-        }
-    }
-}
-
-fn output(program: &str, arguments: &[&str]) -> Option<String> {
-    let ended = Command::new(program).args(arguments).output().ok().filter(|ended| ended.status.success())?;
-    Some(String::from_utf8_lossy(&ended.stdout).trim().to_owned())
+/// The depth of the deepest directory in these directives that contains `path`. Relative ones are below `base`.
+fn depth(unit: &ServiceUnit, keys: &[&str], base: &str, path: &Path) -> Option<usize> {
+    let listed = keys.iter().flat_map(|key| unit.list(key));
+    let dirs = listed.filter_map(|dir| {
+        let name = dir.trim_start_matches(['-', '+']).split(':').next()?;
+        fs::canonicalize(Path::new(base).join(name)).ok()
+    });
+    dirs.filter(|dir| path.starts_with(dir)).map(|dir| dir.components().count()).max()
 }
 
 #[cfg(test)]
@@ -224,7 +197,7 @@ mod tests {
         let shipped = include_str!("../../../conf/zkd.service");
         let lines = |more: &str, path: &str, is_written| {
             let unit = ServiceUnit::parse("", &format!("{shipped}\n[Service]\n{more}"));
-            sandbox_override(&unit, &UsedPath { path: path.into(), is_written }).join("\n")
+            UsedPath { path: path.into(), links: Vec::new(), is_written }.sandbox_override(&unit).join("\n")
         };
         for path in ["/var/lib/zookeeper", "/tmp/zookeeper", "/opt/zk/data", "/usrdata"] {
             assert_eq!(lines("", path, true), "", "{path}");
@@ -244,6 +217,22 @@ mod tests {
     }
 
     #[test]
+    fn a_link_on_the_way_must_be_visible_too() {
+        let root = tempfile::tempdir().expect("a directory");
+        let root = root.path().canonicalize().expect("there");
+        for dir in ["hidden", "disk/data"] {
+            fs::create_dir_all(root.join(dir)).expect("created");
+        }
+        for (target, link) in [("../disk", "hidden/link"), ("hidden/link", "first")] {
+            std::os::unix::fs::symlink(target, root.join(link)).expect("linked");
+        }
+        let unit = ServiceUnit::parse("", &format!("[Service]\nInaccessiblePaths={}/hidden", root.display()));
+        let lines = |path: &str| UsedPath::find(&root.join(path)).expect("there").sandbox_override(&unit);
+        assert_eq!(lines("first/data"), ["InaccessiblePaths="]);
+        assert_eq!(lines("disk/data"), [""; 0]);
+    }
+
+    #[test]
     fn a_user_needs_the_directory_and_its_files() {
         let root = tempfile::tempdir().expect("a directory");
         let (database, owner) = (root.path().join("version-2"), root.path().metadata().expect("there"));
@@ -252,8 +241,8 @@ mod tests {
             for (path, mode) in [root.path(), &database, &database.join("log.1")].into_iter().zip(modes) {
                 fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("its owner");
             }
-            ServiceAccount { user: owner.uid() + 1, groups }
-                .forbidden(&UsedPath { path: root.path().into(), is_written: true })
+            let account = Account { user: owner.uid() + 1, group: owner.gid() + 1, groups };
+            UsedPath::find(root.path()).expect("there").written().forbidden_for(&account)
         };
         assert_eq!(forbidden([0o770, 0o770, 0o640], vec![owner.gid()]), None);
         assert_eq!(forbidden([0o777, 0o775, 0o644], Vec::new()), Some(database.clone()));

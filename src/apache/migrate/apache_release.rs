@@ -1,9 +1,24 @@
-//! Finds the release of the running Apache server, and names the defaults in which 3.10 differs from zkd.
+//! Finds Apache's release, and names what changes when zkd replaces it.
 
+use std::fmt;
 use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use super::launch::ApacheLaunch;
+use super::apache_launch::{ApacheLaunch, Evidence};
+use super::processes::{RunningProcess, is_same_file};
+use super::report::MigrationReport;
+use crate::client::overview::{Endpoint, four_letter_word};
 use crate::config::Config;
+use crate::database::tree::Tree;
+use crate::wire::ids::Sid;
+use crate::wire::proto::Perms;
+
+/// Debian's jar has no version in its name, but a link to it has.
+const DEBIAN_JAR: &str = "/usr/share/java/zookeeper.jar";
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many of the [`UnreadableZnodes`] are named.
+const EXAMPLES_MAX: usize = 3;
 
 /// The keys that only Apache 3.10 and later read.
 const SEPARATE_STORES: [&str; 2] = ["client.keyStore.location", "server.trustStore.location"];
@@ -36,32 +51,141 @@ const CHANGED_DEFAULTS: [ChangedDefault; 4] = [
     },
 ];
 
-/// A release line of Apache ZooKeeper, such as 3.9.
+/// A release of Apache ZooKeeper, such as 3.9.3.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct ApacheRelease {
     major: u32,
     minor: u32,
+    patch: u32,
 }
 
 impl ApacheRelease {
-    pub(super) const V3_10: Self = Self { major: 3, minor: 10 };
+    /// Earlier releases have another protocol between servers, or allow all four-letter words by default.
+    const OLDEST: Self = Self::v3(5, 3);
+    pub(super) const V3_10: Self = Self::v3(10, 0);
 
-    /// By the jar that the running server has open. `None` if none runs, or this user may not look.
-    pub(super) fn of(apache: &ApacheLaunch) -> Option<Self> {
-        let descriptors = fs::read_dir(format!("/proc/{}/fd", apache.process?)).ok()?;
-        let mut files = descriptors.flatten().filter_map(|entry| fs::read_link(entry.path()).ok());
-        files.find_map(|file| Self::of_jar(file.file_name()?.to_str()?))
+    const fn v3(minor: u32, patch: u32) -> Self {
+        Self { major: 3, minor, patch }
     }
 
-    fn of_jar(name: &str) -> Option<Self> {
-        let version = name.strip_prefix("zookeeper-")?.strip_suffix(".jar")?;
-        let mut numbers = version.split('.');
-        Some(Self { major: numbers.next()?.parse().ok()?, minor: numbers.next()?.parse().ok()? })
+    /// By the name of the server's jar, or of a link to it.
+    pub(super) fn of_files(apache: &ApacheLaunch) -> Option<Self> {
+        let jar = match &apache.evidence {
+            Evidence::Process(server) => server.process.command.path(server.jar()?),
+            Evidence::DebianPackage => PathBuf::from(DEBIAN_JAR),
+            Evidence::Unseen => return None,
+        };
+        let of_name = |file: &Path| Self::of_jar(file.file_name()?.to_str()?);
+        of_name(&jar).or_else(|| {
+            let neighbours = fs::read_dir(jar.parent()?).ok()?.flatten().map(|entry| entry.path());
+            neighbours.filter(|file| is_same_file(file, &jar)).find_map(|link| of_name(&link))
+        })
+    }
+
+    /// Pulsar puts the Maven group before the name, and Hadoop distributions their own version after Apache's.
+    pub(super) fn of_jar(name: &str) -> Option<Self> {
+        Self::parse(name.strip_suffix(".jar")?.rsplit_once("zookeeper-")?.1)
+    }
+
+    fn parse(version: &str) -> Option<Self> {
+        let mut numbers = version.split(|c: char| !c.is_ascii_digit()).map(str::parse);
+        Some(Self { major: numbers.next()?.ok()?, minor: numbers.next()?.ok()?, patch: numbers.next()?.ok()? })
+    }
+
+    /// ZOOKEEPER-2590 came with 3.8.4 and 3.9.2.
+    fn needs_read_for_exists(self) -> bool {
+        self >= Self::v3(9, 2) || self.minor == 8 && self.patch >= 4
     }
 }
 
-/// One sentence for each thing that changes when zkd replaces this release with the same settings.
-pub(super) fn differences(release: ApacheRelease, config: &Config) -> Vec<String> {
+impl fmt::Display for ApacheRelease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.{}", self.major, self.minor, self.patch)
+    }
+}
+
+/// What a server says in response to `srvr`, which every release allows.
+#[derive(Debug, Default)]
+pub(super) struct ServerAnswer {
+    pub(super) release: Option<ApacheRelease>,
+    pub(super) is_standalone: Option<bool>,
+}
+
+impl ServerAnswer {
+    /// Asks only a plaintext port that this process has. Nothing is known without one, or while the server has no leader.
+    pub(super) fn ask(process: &RunningProcess, config: &Config) -> Self {
+        let own_entry = config.my_id.and_then(|id: Sid| config.members.servers.get(&id)?.client.as_ref());
+        let endpoint = match (config.client_port, own_entry) {
+            (Some(port), _) => Endpoint::on_this_machine(config.client_host.as_deref(), port),
+            (None, Some(address)) => Endpoint::on_this_machine(Some(&address.host), address.port),
+            (None, None) => return Self::default(),
+        };
+        if !process.shares_network() || !process.listens_on(endpoint.port) {
+            return Self::default();
+        }
+        let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
+            return Self::default();
+        };
+        let text = runtime.block_on(four_letter_word(&endpoint, b"srvr", ANSWER_TIMEOUT)).unwrap_or_default();
+        let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
+        Self {
+            release: field("Zookeeper version: ").and_then(ApacheRelease::parse),
+            is_standalone: field("Mode: ").map(|mode| mode == "standalone"),
+        }
+    }
+}
+
+/// The znodes that a client without a login may not read.
+#[derive(Debug, Default)]
+pub(super) struct UnreadableZnodes {
+    count: usize,
+    /// Those nearest to the root, because they are the parents of most paths.
+    examples: Vec<String>,
+}
+
+impl UnreadableZnodes {
+    pub(super) fn of(tree: &Tree) -> Self {
+        let mut found = Self::default();
+        for (path, znode) in tree.walk_paths() {
+            if znode.world_perms().intersects(Perms::READ) {
+                continue;
+            }
+            found.count += 1;
+            found.examples.push(path);
+            found.examples.sort_by_key(|path| path.matches('/').count());
+            found.examples.truncate(EXAMPLES_MAX);
+        }
+        found
+    }
+}
+
+/// Reports what changes when zkd replaces this release with the same settings.
+pub(super) fn report(
+    release: Option<ApacheRelease>,
+    config: &Config,
+    unreadable: &UnreadableZnodes,
+    report: &mut MigrationReport,
+) {
+    match release {
+        Some(release) if release < ApacheRelease::OLDEST => {
+            report.problems.push(format!("zkd cannot replace Apache {release}; upgrade to Apache 3.8 or 3.9 first"));
+        }
+        Some(release) => report.warnings.extend(differences(release, config)),
+        None => report.warnings.push(UNKNOWN_RELEASE.to_owned()),
+    }
+    if unreadable.count > 0 && !config.skip_acl && !release.is_some_and(ApacheRelease::needs_read_for_exists) {
+        let name = release.map_or_else(|| "before 3.8.4 and 3.9.2".to_owned(), |release| release.to_string());
+        report.warnings.push(format!(
+            "exists needs the permission READ in zkd, and none in Apache {name}. Libraries that create parents call it on \
+             each ancestor, so check the ACLs of the znodes that not everybody may read: {}, such as {}",
+            unreadable.count,
+            unreadable.examples.join(", ")
+        ));
+    }
+}
+
+/// One sentence for each setting that means something else in zkd than in this release.
+fn differences(release: ApacheRelease, config: &Config) -> Vec<String> {
     if release >= ApacheRelease::V3_10 {
         return defaults_of_3_10(config);
     }
@@ -82,9 +206,8 @@ pub(super) fn newcomer_warning(config: &Config) -> Option<String> {
     })
 }
 
-/// For a server whose release is unknown.
-pub(super) const UNKNOWN_RELEASE_NOTE: &str = "if this is Apache 3.10, zkd has other defaults for the admin server, unused \
-    containers and multiRead, and other names for Prometheus; see docs/compatibility.md";
+const UNKNOWN_RELEASE: &str = "Apache's release is unknown; zkd cannot replace 3.4, and has other defaults than 3.10, which \
+    docs/compatibility.md lists";
 
 fn defaults_of_3_10(config: &Config) -> Vec<String> {
     let mut differences = Vec::new();
@@ -110,8 +233,22 @@ mod tests {
     fn only_the_servers_own_jar_names_the_release() {
         assert_eq!(ApacheRelease::of_jar("zookeeper-3.10.0.jar"), Some(ApacheRelease::V3_10));
         assert!(ApacheRelease::of_jar("zookeeper-3.9.6.jar").expect("a release") < ApacheRelease::V3_10);
+        assert_eq!(ApacheRelease::of_jar("zookeeper-3.4.5-cdh5.16.2.jar"), Some(ApacheRelease::v3(4, 5)));
+        assert_eq!(ApacheRelease::of_jar("org.apache.zookeeper-zookeeper-3.9.1.jar"), Some(ApacheRelease::v3(9, 1)));
         for other in ["zookeeper-jute-3.10.0.jar", "zookeeper.jar", "zookeeper-3.10.0.log"] {
             assert_eq!(ApacheRelease::of_jar(other), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn closed_znodes_are_named_only_for_a_release_whose_exists_needs_no_permission() {
+        let closed = UnreadableZnodes { count: 7, examples: vec!["/teams".to_owned()] };
+        for (version, is_named) in
+            [("3.7.2", true), ("3.8.3", true), ("3.8.4", false), ("3.9.1", true), ("3.9.2", false)]
+        {
+            let mut found = MigrationReport::default();
+            report(ApacheRelease::parse(version), &Config::default(), &closed, &mut found);
+            assert_eq!(found.warnings.concat().contains("7, such as /teams"), is_named, "{version}");
         }
     }
 
@@ -128,7 +265,7 @@ mod tests {
     #[test]
     fn a_default_of_3_10_is_named_unless_its_key_is_set() {
         let found = |release, lines: &str| differences(release, &Config::valid_part("zoo.cfg", lines, &[]));
-        let older = ApacheRelease { major: 3, minor: 9 };
+        let older = ApacheRelease::v3(9, 3);
         let advice = found(ApacheRelease::V3_10, "");
         assert_eq!(advice.len(), 4);
         let lines: Vec<_> = advice.iter().filter_map(|text| text.rsplit(' ').next()).collect();

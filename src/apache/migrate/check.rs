@@ -1,58 +1,40 @@
-//! `zkd migrate check`: reads an Apache server's configuration and data as zkd does at startup, and reports what would differ.
+//! `zkd migrate check`: compares a server with the zkd server that would replace it. What it has not seen is a problem.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::Read;
-use std::os::unix::fs::MetadataExt;
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context;
 use clap::Args;
-use indicatif::HumanBytes;
 
-use super::apache_release::{self, ApacheRelease, UNKNOWN_RELEASE_NOTE};
-use super::comparison::{SettingsComparison, ZkdHistory, lost_properties, shown};
-use super::launch::{ApacheLaunch, HostServices, PACKAGE_UNITS, ZkdLaunch, is_zkd};
+use super::apache_launch::{ApacheLaunch, RunningApache};
+use super::apache_release::{self, ApacheRelease, ServerAnswer};
+use super::comparison::{lost_properties, shown};
+use super::data::{TreeFindings, check_server};
+use super::fix::copies;
 use super::logins::{check_certificates, check_sasl};
-use super::report::{Data, KeysByEffect, MigrationReport};
-use super::units::ServiceUnit;
-use super::{access, cron_jobs, java_only, ports, processes, rollback};
-use crate::apache::script::container_settings;
-use crate::config::{
-    ApacheView, Config, DataLimit, HIDDEN, JavaProperties, MatchBy, NoteLevel, ServerRole, SettingEffect,
-    SharedSettings, is_unknown_security_key, is_zookeeper_property, key_value, parse_size,
-};
-use crate::database::auth::{AuthConfig, SavedSettings, SettingsInForce};
-use crate::database::pipeline::Database;
-use crate::database::storage::Dir;
-use crate::database::storage::disk::read_if_exists;
-use crate::database::storage::epochs::{EpochFile, open_epochs, read_epoch};
-use crate::database::storage::log_files::list_logs;
-use crate::database::storage::recovery::{DatabaseOrigin, recover};
-use crate::database::storage::snapshot_files::list_snapshots;
-use crate::database::tree::SettingsZnode;
-use crate::database::tree::TreeOptions;
-use crate::disk::{OpenError, ReadOnlyDisk};
-use crate::metrics::{SettingsTrust, Warning};
-use crate::platform::read_kernel_file;
-use crate::replication::peer::DatabaseLoader;
-use crate::replication::zab::EnsembleRecord;
+use super::report::{Detail, KeysByEffect, MigrationReport};
+use super::takeover::{Subject, Takeover};
+use super::{java_only, ports, rollback};
+use crate::config::{Config, JavaProperties, SettingEffect, is_unknown_security_key, key_value};
 use crate::server::config_files::{load_with, read, read_logins, server_properties};
-use crate::server::node::{ServerSettings, recovery_advice};
-use crate::wire::ids::SessionId;
 
 /// The arguments of `zkd migrate check`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct CheckArgs {
-    /// The zoo.cfg of the Apache server.
+    /// The server's zoo.cfg. [default: that of the server that runs on this host]
     #[arg(long, short, value_name = "FILE")]
-    pub config: PathBuf,
-    /// Add a setting that the Apache server receives as a -D option, if the check does not find it; may be repeated.
+    pub config: Option<PathBuf>,
+    /// State a setting that Apache receives as a -D option; may be repeated. If the check cannot see Apache's options, state all.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_value)]
     pub overrides: Vec<(String, String)>,
-    /// Print the report as JSON.
+    /// State that Apache has no -D options for ZooKeeper beyond those that the check can see.
+    #[arg(long)]
+    pub no_jvm_options: bool,
+    /// Also print the keys, the data, the notes and what a rollback needs.
+    #[arg(long, short)]
+    pub verbose: bool,
+    /// Print the whole report as JSON.
     #[arg(long)]
     pub json: bool,
 }
@@ -60,7 +42,7 @@ pub struct CheckArgs {
 /// Checks the configuration, the data, and all that logins depend on.
 ///
 /// # Errors
-/// When the configuration file cannot be read, or is not a zoo.cfg.
+/// When there is no single server to check, or its configuration file cannot be read or is not a zoo.cfg.
 pub fn check(args: &CheckArgs) -> anyhow::Result<MigrationReport> {
     Takeover::find(args)?.report()
 }
@@ -70,196 +52,194 @@ pub fn check(args: &CheckArgs) -> anyhow::Result<MigrationReport> {
 /// # Errors
 /// Also when the file cannot be replaced.
 pub fn fix(args: &CheckArgs) -> anyhow::Result<MigrationReport> {
-    let fixed = Takeover::find(args)?.comparison.fix(&args.config, &args.overrides)?;
-    let mut report = check(args)?;
-    if let Some(fixed) = fixed {
-        let text = "the file has a password now, and every user can read it; allow that only to the server's user";
-        report.warnings.extend(fixed.is_exposed.then(|| text.to_owned()));
-        report.fixed = fixed.steps;
-    }
-    Ok(report)
+    let fixed = Takeover::find(args)?.fix()?;
+    Ok(MigrationReport { fixed, ..check(args)? })
 }
 
-/// An Apache server, and the zkd server that is to replace it.
-pub(super) struct Takeover<'a> {
-    args: &'a CheckArgs,
-    text: String,
-    history: ZkdHistory,
-    pub(super) apache: ApacheLaunch,
-    zkd: ZkdLaunch,
-    /// The name of a service of zkd that has another configuration.
-    other_service: Option<String>,
-    pub(super) comparison: SettingsComparison,
-}
-
-impl<'a> Takeover<'a> {
-    pub(super) fn find(args: &'a CheckArgs) -> anyhow::Result<Self> {
-        let (file, text, host) = (args.config.display().to_string(), read(&args.config)?, HostServices::read());
-        let data_dir =
-            Config::valid_part(&file, &text, &[container_settings(&text), args.overrides.clone()].concat()).data_dir;
-        let mut history = zkd_history(&data_dir.join("version-2"));
-        let zkd = host.zkd(&args.config, history == ZkdHistory::Migrated);
-        // Apache reads no TOML.
-        let is_toml = args.config.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"));
-        let apache = if is_toml { ApacheLaunch::default() } else { host.apache(&args.config, &data_dir) };
-        if history == ZkdHistory::Earlier
-            && apache.process.is_none()
-            && zkd.unit.as_ref().is_some_and(ServiceUnit::is_enabled)
-        {
-            history = ZkdHistory::Migrated;
-        }
-        let mut mark = [0; 3];
-        let has_mark = File::open(&args.config).and_then(|mut file| file.read_exact(&mut mark)).is_ok()
-            && mark == *"\u{feff}".as_bytes();
-        let marked = if has_mark { format!("\u{feff}{text}") } else { text.clone() };
-        let comparison = match is_toml {
-            true => SettingsComparison::new((&file, ""), (&apache, &ZkdLaunch::default()), &[], history),
-            false => SettingsComparison::new((&file, &marked), (&apache, &zkd), &args.overrides, history),
-        };
-        let other = host
-            .units
-            .iter()
-            .find(|(unit, command)| unit.name == "zkd.service" && is_zkd(command) && zkd.unit.is_none());
-        let other_service = other.map(|(unit, _)| unit.name.clone());
-        Ok(Self {
-            args,
-            text,
-            history,
-            apache,
-            zkd,
-            other_service,
-            comparison: comparison.context("read the configuration")?,
-        })
-    }
-
-    /// The settings from outside the file with which zkd behaves as Apache does.
-    pub(super) fn overrides(&self) -> Vec<(String, String)> {
-        [
-            container_settings(&self.text),
-            self.settings_of_service(),
-            self.zkd.settings.clone(),
-            self.comparison.overrides(),
-            self.args.overrides.clone(),
-        ]
-        .concat()
-    }
-
-    /// What follows from the service's working directory and its memory limit, which are not those of this process.
-    fn settings_of_service(&self) -> Vec<(String, String)> {
-        let (Some(unit), Ok(mut view)) = (&self.zkd.unit, ApacheView::new("", &self.text, &[])) else {
-            return Vec::new();
-        };
-        view.resolve_paths(self.zkd.directory.as_deref().unwrap_or_else(|| Path::new("/")), true);
-        let paths = view.differences(&[]).into_iter().filter_map(|one| Some((one.key, one.apache?.0.clone())));
-        let limit =
-            ["MemoryMax", "MemoryHigh", "MemoryLimit"].iter().filter_map(|key| parse_size(unit.value(key)?)).min();
-        let limit = limit.filter(|_| !view.own_lines().any(|key| key.ends_with("memoryMaxBytes")));
-        paths.chain(limit.map(|bytes| ("memoryMaxBytes".to_owned(), bytes.to_string()))).collect()
-    }
-
-    /// Whether Apache's options are known for sure, or the operator has stated them.
-    pub(super) fn knows_options(&self) -> bool {
-        let is_seen = self.apache.process.is_some() || self.history == ZkdHistory::Migrated;
-        (is_seen || !self.args.overrides.is_empty()) && self.apache.gaps.is_empty()
-    }
-
+impl Takeover<'_> {
     pub(super) fn report(&self) -> anyhow::Result<MigrationReport> {
-        let (path, apache) = (&self.args.config, &self.apache);
-        let mut report = MigrationReport { config: path.display().to_string(), ..MigrationReport::default() };
+        let name = self.file.display().to_string();
+        let mut report = MigrationReport { config: name, detail: self.detail(), ..MigrationReport::default() };
         let survey = Config::setting_effects(&report.config, &self.text).context("read the configuration")?;
         sort_keys_by_effect(&survey, &mut report);
-        self.report_options(&mut report);
-        let system = server_properties(&|name| self.zkd.variables.get(name).cloned());
-        let (config, is_valid) = load_all_that_is_valid(path, &self.text, &self.overrides(), &system, &mut report);
-        let shared = if is_valid { check_server(&config, &mut report) } else { SharedSettings::default() };
-        let properties = config.java_properties(system);
-        let jaas =
-            config.sasl.file.as_ref().and_then(|file| read(file).ok()).map(zeroize::Zeroizing::new).unwrap_or_default();
-        report.problems.extend(lost_properties(&jaas, apache, &properties));
-        check_sasl(&config, &properties, &mut report);
-        check_certificates(&config, &mut report);
-        report.problems.extend(unknown_security_keys(&config, apache));
-        self.check_service(&config, &mut report);
-        apache.process.into_iter().for_each(|id| ports::check_admin_port(&config, id, &mut report));
-        report.warnings.extend(self.edit_warning().filter(|_| !config.reconfig));
-        report.warnings.extend(apache_release::newcomer_warning(&config));
-        let release = ApacheRelease::of(apache);
-        match release {
-            Some(release) => report.warnings.extend(apache_release::differences(release, &config)),
-            None if self.history == ZkdHistory::Never => report.notes.push(UNKNOWN_RELEASE_NOTE.to_owned()),
-            None => {}
+        if let Some(problem) = self.other_file_problem() {
+            // All else would describe a server that must not start.
+            report.problems.push(problem);
+            report.next = self.steps_to_get_ready(&[]);
+            return Ok(report);
         }
-        report.rollback = rollback::advice(&config, &shared, &self.comparison, apache, release);
+        self.check_options(&mut report);
+
+        let system = server_properties(&|name| self.zkd.variables.get(name).cloned());
+        let (config, is_valid) =
+            load_all_that_is_valid(&self.file, &self.text, &self.overrides(), &system, &mut report);
+        let tree = if is_valid { check_server(&config, &mut report) } else { TreeFindings::default() };
+        self.check_logins(&config, system, &mut report);
+        let overrides = self.check_service(&config, &mut report);
+        let mut release = None;
+        if self.subject == Subject::Apache {
+            release = self.check_apache(&config, &tree, &mut report);
+        }
+        report.warnings.extend(apache_release::newcomer_warning(&config));
+        report.rollback = rollback::advice(&config, &tree.shared, &self.comparison, &self.apache, release);
+
         // Sections and ports can share a file.
-        for list in [&mut report.problems, &mut report.notes] {
+        for list in [&mut report.problems, &mut report.warnings, &mut report.notes] {
             let mut seen = BTreeSet::new();
             list.retain(|text| seen.insert(text.clone()));
         }
-        if report.server.is_some() {
-            report.next = self.next_steps(&config, &report);
-        }
         report.ready = report.problems.is_empty();
+        report.lacks_data &= self.subject == Subject::File && report.problems.len() == 1;
+        self.add_steps(&config, &overrides, &mut report);
         Ok(report)
     }
 
-    fn report_options(&self, report: &mut MigrationReport) {
+    /// Whoever names a file that is not Apache's wants to hear all about it.
+    const fn detail(&self) -> Detail {
+        match self.subject {
+            _ if self.args.verbose => Detail::All,
+            Subject::Apache => Detail::Migration,
+            _ if self.args.config.is_some() => Detail::All,
+            Subject::RunningZkd | Subject::StoppedZkd | Subject::File => Detail::Rollback,
+        }
+    }
+
+    fn add_steps(&self, config: &Config, overrides: &[String], report: &mut MigrationReport) {
+        match self.subject {
+            _ if report.lacks_data => {}
+            _ if !report.ready => report.next = self.steps_to_get_ready(overrides),
+            Subject::Apache => {
+                report.next = self.steps_to_migrate(config);
+                report.back = self.steps_to_roll_back();
+            }
+            Subject::RunningZkd => {
+                report.next =
+                    vec!["# zkd already runs on these data; to change its release, see docs/upgrading.md".to_owned()];
+                if self.apaches_service().is_some() {
+                    report.back = self.steps_to_roll_back();
+                }
+            }
+            Subject::StoppedZkd | Subject::File => report.next = self.steps_to_start(),
+        }
+    }
+
+    fn other_file_problem(&self) -> Option<String> {
+        let server = self.apache.running()?;
+        let keys = self.keys_of_other_file();
+        if keys.is_empty() {
+            return None;
+        }
+        let difference = match server.text() {
+            Ok(_) => format!("has other values for {}", keys.join(", ")),
+            Err(error) => format!("cannot be compared ({})", error.root_cause()),
+        };
+        Some(format!(
+            "Apache (process {}) has these data or this port, but runs with {}, which {difference}; check that file",
+            server.process.id,
+            server.config().display()
+        ))
+    }
+
+    fn check_options(&self, report: &mut MigrationReport) {
         let apache = &self.apache;
         report.sources.clone_from(&apache.sources);
-        let properties = apache.properties().into_iter().filter(|(name, _)| is_zookeeper_property(name));
-        report.flags = properties.map(|(name, value)| shown(&name, &value)).collect();
-        self.comparison.report(apache, self.history, report);
-        let advise = |gap: &String| {
-            format!("{gap}, so settings may be missing; if this user lacks the right, run the check as root")
-        };
-        report.problems.extend(self.zkd.gaps.iter().map(advise));
-        if self.history == ZkdHistory::Migrated {
-            return;
+        report.flags = apache.jvm.settings().iter().map(|(name, value)| shown(name, value)).collect();
+        let is_migration = self.subject == Subject::Apache;
+        if is_migration && !self.knows_options() {
+            let way_out = "state all of its -D options with --set KEY=VALUE, or --no-jvm-options if it has none";
+            if apache.is_seen() {
+                let problem = |why: &String| format!("Apache may have more options: {why}; correct that, or {way_out}");
+                report.problems.extend(apache.jvm.unreadable.iter().map(problem));
+            } else {
+                report.problems.push(format!(
+                    "no Apache server is seen running on these data, so its options are unknown, and may demand a login; \
+                     start it and check as root, or {way_out}"
+                ));
+            }
         }
-        report.problems.extend(apache.gaps.iter().map(advise));
-        report.warnings.extend(java_only::warnings(&self.args.config, apache));
-        report.notes.extend(java_only::tuning_note(apache));
-        if let Some(name) = apache.unit.as_ref().filter(|name| !PACKAGE_UNITS.contains(&name.as_str())) {
-            report.warnings.push(format!(
-                "zkd's unit does not stop Apache's, {name}; disable that, so that they never run together"
-            ));
+        self.comparison.report(apache, report);
+        if self.would_expose_secret() {
+            let text = "other users can read the file, so --fix does not write Apache's passwords into it";
+            report.problems.push(text.to_owned());
         }
-        if apache.process.is_none() {
-            let text = "no Apache server runs with this file, so -D options from an init script or another supervisor are not seen; \
-                        check while it runs, or add them with --set KEY=VALUE";
-            report.notes.push(text.to_owned());
+        for why in &self.zkd.unreadable {
+            let text = format!(
+                "zkd's service may have other settings: {why}; start zkd with --config alone, or check as root"
+            );
+            if is_migration { report.problems.push(text) } else { report.warnings.push(text) }
+        }
+        if self.subject != Subject::RunningZkd {
+            java_only::report(&self.file, apache, report);
         }
     }
 
-    /// Apache reads its file only at its start. Reconfigurations and `--fix` change no setting in it.
-    fn edit_warning(&self) -> Option<String> {
-        let modified = |file: &Path| fs::metadata(file).and_then(|file| file.modified()).ok();
-        let (started, file) = (processes::start_time(self.apache.process?)?, fs::canonicalize(&self.args.config).ok()?);
-        let is_fixed =
-            modified(Path::new(&format!("{}.before-zkd", file.display()))).is_some_and(|time| time > started);
-        let text = "the file has changed since Apache started, so zkd may get settings that Apache does not have yet";
-        (modified(&file)? > started + Duration::from_secs(1) && !is_fixed).then(|| text.to_owned())
+    fn check_logins(&self, config: &Config, system: JavaProperties, report: &mut MigrationReport) {
+        let properties = config.java_properties(system);
+        if self.subject == Subject::Apache
+            && let Some(Ok(jaas)) = config.sasl.file.as_deref().map(read)
+        {
+            report.problems.extend(lost_properties(&zeroize::Zeroizing::new(jaas), &self.apache, &properties));
+        }
+        check_sasl(config, &properties, report);
+        check_certificates(config, report);
+        report.problems.extend(unknown_security_keys(config, &self.apache));
     }
 
-    fn check_service(&self, config: &Config, report: &mut MigrationReport) {
-        let file = &self.args.config;
-        if self.history == ZkdHistory::Migrated {
+    /// Reports what depends on Apache's process and its release, and returns that.
+    fn check_apache(
+        &self,
+        config: &Config,
+        tree: &TreeFindings,
+        report: &mut MigrationReport,
+    ) -> Option<ApacheRelease> {
+        let mut answer = ServerAnswer::default();
+        if let Some(server) = self.apache.running() {
+            answer = ServerAnswer::ask(&server.process, config);
+            self.check_process(server, &answer, config, report);
+        }
+        let release = answer.release.or_else(|| ApacheRelease::of_files(&self.apache));
+        report.apache_release = release.map(|release| release.to_string());
+        apache_release::report(release, config, &tree.unreadable, report);
+        release
+    }
+
+    /// Finds signs that the file does not describe the running server.
+    fn check_process(
+        &self,
+        server: &RunningApache,
+        answer: &ServerAnswer,
+        config: &Config,
+        report: &mut MigrationReport,
+    ) {
+        ports::check_admin_port(config, &server.process, report);
+        for dir in [&config.data_dir, config.log_dir()] {
+            if dir.is_absolute() && server.process.command.path(dir).is_dir() && !server.process.command.names(dir, dir)
+            {
+                report.problems.push(format!(
+                    "Apache sees another directory at {} than zkd would, as with PrivateTmp; move the data to a common one",
+                    dir.display()
+                ));
+            }
+        }
+        if report.server.is_some() && answer.is_standalone == Some(config.is_distributed()) {
+            let role = if config.is_distributed() { "standalone" } else { "a member of an ensemble" };
+            report
+                .problems
+                .push(format!("Apache is {role}, unlike what the file says now; restore the file, or restart Apache"));
+        }
+        // Apache rewrites the file itself in a reconfiguration.
+        if config.reconfig || !server.process.started_before_edit_of(&server.config_from_here()) {
             return;
         }
-        if let Some(unit) = &self.zkd.unit {
-            report.problems.extend(access::sandbox_problems(unit, config, file));
-            return report.problems.extend(access::user_problems(unit, config, file));
-        }
-        let found = access::sandbox_problems(&access::shipped_unit(), config, file);
-        report.warnings.extend(found.iter().map(|problem| format!("if you use zkd's systemd unit: {problem}")));
-        let absolute = std::path::absolute(file).unwrap_or_else(|_| file.clone());
-        match &self.other_service {
-            Some(name) => report.warnings.push(format!(
-                "the service {name} starts zkd with another file; to use this one, run `systemctl edit {name}`, add these lines, \
-                 and check again:\n[Service]\nExecStart=\nExecStart={} --config {}",
-                std::env::current_exe().unwrap_or_else(|_| "zkd".into()).display(),
-                absolute.display()
-            )),
-            None => report.notes.push("no systemd service starts zkd with this file; if you install one, check again".to_owned()),
+        let real = fs::canonicalize(&self.file).unwrap_or_default();
+        let copies = copies(&real).take_while(|copy| copy.is_file());
+        let read_by_apache = copies.filter(|copy| !server.process.started_before_edit_of(copy)).last();
+        let is_only_fixed =
+            read_by_apache.and_then(|copy| read(&copy).ok()).is_some_and(|old| self.keys_that_differ(&old).is_empty());
+        if !is_only_fixed {
+            let text = "the file has changed since Apache started, and the check cannot see what Apache has read; zkd gets \
+                        the new settings, as Apache would after a restart";
+            report.warnings.push(text.to_owned());
         }
     }
 }
@@ -267,7 +247,7 @@ impl<'a> Takeover<'a> {
 /// A problem for each unknown key about TLS or logins, in the settings or among Apache's options.
 fn unknown_security_keys(config: &Config, apache: &ApacheLaunch) -> Vec<String> {
     let mut keys: Vec<_> = config.unknown_security_keys().map(str::to_owned).collect();
-    for (name, _) in apache.properties() {
+    for (name, _) in apache.jvm.properties() {
         if name.starts_with("zookeeper.") && is_unknown_security_key(&name) {
             keys.push(format!("-D{name}"));
         }
@@ -279,16 +259,6 @@ fn unknown_security_keys(config: &Config, apache: &ApacheLaunch) -> Vec<String> 
         )
     };
     keys.iter().map(problem).collect()
-}
-
-fn zkd_history(database: &Path) -> ZkdHistory {
-    if is_locked(database).unwrap_or(false) {
-        ZkdHistory::Migrated
-    } else if ["lastLoggedZxid", "flushedZxid", EnsembleRecord::FILE].iter().any(|name| database.join(name).exists()) {
-        ZkdHistory::Earlier
-    } else {
-        ZkdHistory::Never
-    }
 }
 
 /// Loads the configuration as a server does, but leaves out what is invalid, and reports it. Also returns whether all is valid
@@ -322,33 +292,6 @@ fn load_all_that_is_valid(
     (config, is_valid)
 }
 
-/// Checks the settings and the data. Logins are checked separately, so that a missing keytab hides nothing. Returns
-/// the shared settings in the data.
-fn check_server(config: &Config, report: &mut MigrationReport) -> SharedSettings {
-    let mut without_logins = config.clone();
-    let sasl = &mut without_logins.sasl;
-    (sasl.logins, sasl.quorum.accepted, sasl.quorum.own) = (None, None, None);
-    let settings = match ServerSettings::from_config(&without_logins) {
-        Ok(settings) => settings,
-        Err(error) => {
-            report.problems.push(format!("{:#}", anyhow::Error::from(error)));
-            return SharedSettings::default();
-        }
-    };
-    report.server = Some(describe_server(config));
-    report.warnings.extend(cron_jobs::warnings(Path::new("/"), &[&config.data_dir, config.log_dir()]));
-    let is_set = |key: &str| config.written.effective().any(|(name, _)| name.starts_with(key));
-    let secrets =
-        config.secrets_to_match().into_keys().map(|key| (key, if is_set(key) { HIDDEN } else { "none" }.to_owned()));
-    report.same_everywhere =
-        secrets.chain(config.texts_to_match(|by| !matches!(by, MatchBy::Fingerprint(_)))).collect();
-    let notes = config.notes.iter().filter(|note| note.level == NoteLevel::Warning).map(|note| note.text.clone());
-    report.notes.extend(notes.filter(|text| !report.keys.ignored.contains(text)));
-    check_data(&settings, config, report)
-        .map_err(|problem| report.problems.push(format!("{problem:#}")))
-        .unwrap_or_default()
-}
-
 fn sort_keys_by_effect(survey: &[(String, SettingEffect)], report: &mut MigrationReport) {
     let KeysByEffect { understood, ignored, refused } = &mut report.keys;
     for (key, verdict) in survey {
@@ -357,168 +300,5 @@ fn sort_keys_by_effect(survey: &[(String, SettingEffect)], report: &mut Migratio
             SettingEffect::Limited(why) => ignored.push(why.clone()),
             SettingEffect::Refused(why) => refused.push(why.clone()),
         }
-    }
-}
-
-fn describe_server(config: &Config) -> String {
-    let (voters, observers) =
-        (config.members.count(ServerRole::Participant), config.members.count(ServerRole::Observer));
-    match config.my_id {
-        Some(me) if config.is_distributed() => {
-            format!("number {} of an ensemble of {voters} participants and {observers} observers", me.0)
-        }
-        Some(_) | None => "standalone".to_owned(),
-    }
-}
-
-fn check_data(
-    settings: &ServerSettings,
-    config: &Config,
-    report: &mut MigrationReport,
-) -> anyhow::Result<SharedSettings> {
-    let directories = settings.directories();
-    let disk = ReadOnlyDisk::open(&directories).map_err(|error| match error {
-        OpenError::Missing(dir) => anyhow::anyhow!(
-            "there is no directory {}, so a server with this file would start with an empty database; correct dataDir and \
-             dataLogDir, or start zkd if there are no data yet",
-            dir.display()
-        ),
-        error => error.into(),
-    })?;
-    let mut data = Data {
-        data_dir: settings.config.data_dir.display().to_string(),
-        data_log_dir: settings.config.log_dir().display().to_string(),
-        snapshots: list_snapshots(&disk)?.len(),
-        logs: list_logs(&disk)?.len(),
-        accepted_epoch: read_epoch(&disk, EpochFile::Accepted)?,
-        current_epoch: read_epoch(&disk, EpochFile::Current)?,
-        ..Data::default()
-    };
-    let tree = settings.tree_options(TreeOptions::default().hash_seed);
-    let mut loading = DatabaseLoader::new(tree, 0);
-    let recovered = recover(&disk, &settings.recovery, &mut loading)
-        .map_err(|error| anyhow::anyhow!("{error}; {}", recovery_advice(&error, settings)))?;
-    report.notes.extend(recovered.notes.iter().map(|note| format!("when zkd starts: {note}")));
-    (data.digests_compared, data.digests_wrong) = loading.digests();
-    let (database, _) = loading.finish(Arc::new(AuthConfig::default()));
-    data.loaded_snapshot = match &recovered.origin {
-        DatabaseOrigin::Snapshot(file, _) => Some(file.name.clone()),
-        DatabaseOrigin::New | DatabaseOrigin::Lost | DatabaseOrigin::TrustedLogs => None,
-    };
-    data.replayed_txns = recovered.replayed;
-    data.last_zxid = recovered.last_zxid.to_string();
-    data.znodes = database.tree().len() + 1;
-    data.data_bytes = database.tree().memory_bytes();
-    data.data_max_bytes = check_data_limit(data.data_bytes, settings, report);
-    data.ephemerals = database.tree().num_ephemerals();
-    data.sessions = database.sessions().len();
-    data.digest = settings.config.digest.then(|| format!("{:#x}", database.tree().digest()));
-    if data.digests_wrong > 0 {
-        let text = "the data are damaged: the tree differs from the stored digests; compare with the other servers, and let this one \
-                    resynchronize from them with an empty database";
-        report.problems.push(text.to_owned());
-    }
-    let shared = SharedSettings::parse(SettingsZnode::find(database.tree()).unwrap_or_default().data);
-    report.notes.extend(config.with_shared(&shared).0.shared_doubts());
-    check_shared_settings(config, &disk, &database, report);
-    let looks_like_ttl = |owner: u64| owner >> 56 == 0xff;
-    if !config.extended_types && database.tree().ephemeral_sessions().any(|session| looks_like_ttl(session.0 as u64)) {
-        let text = "the data contain TTL znodes, so the Apache server runs with extendedTypesEnabled=true; set it for zkd as well";
-        report.problems.push(text.to_owned());
-    }
-    // ZooKeeper 3.5.3 marked TTL znodes differently: they look like ephemeral znodes of a session from server 128.
-    let looks_like_old_ttl = |session: &SessionId| session.0 as u64 >> 56 == 0x80;
-    let is_gone = |session: &SessionId| !database.sessions().contains_key(session);
-    if database.tree().ephemeral_sessions().any(|session| looks_like_old_ttl(&session) && is_gone(&session)) {
-        let text = "the data contain ephemeral znodes without a session, and zkd would delete them; if the Apache server runs with \
-                    emulate353TTLNodes=true, they are TTL znodes of 3.5.3: set it for zkd as well";
-        report.problems.push(text.to_owned());
-    }
-    if settings.ensemble.is_some() {
-        open_epochs(&disk, recovered.last_zxid)?;
-    }
-    data.changes_at_start = disk.changes();
-    report.data = Some(data);
-    Ok(shared)
-}
-
-/// Reports damaged shared settings as a starting server would find them.
-fn check_shared_settings(config: &Config, disk: &ReadOnlyDisk, database: &Database, report: &mut MigrationReport) {
-    let copy = read_if_exists(disk, Dir::Snapshots, SavedSettings::FILE).ok().flatten();
-    let in_force =
-        SettingsInForce::new(copy.and_then(|file| SavedSettings::parse(&file))).follow(config, database.tree());
-    let Some(in_force) = in_force.filter(|_| config.sharing.is_enabled) else { return };
-    let trust = in_force.health(config).trust;
-    let findings = match trust {
-        SettingsTrust::Intact => return,
-        SettingsTrust::LastIntact | SettingsTrust::Salvaged => &mut report.notes,
-        SettingsTrust::Lost => &mut report.problems,
-    };
-    findings.push(format!("when zkd starts, it {}", Warning::DamagedSettings { trust }.text(|_| true)));
-}
-
-/// Compares the size of the tree with the data limit, and returns that.
-fn check_data_limit(bytes: u64, settings: &ServerSettings, report: &mut MigrationReport) -> Option<u64> {
-    let limit = Some(settings.budget.data.for_tree(bytes)).filter(|limit| *limit != u64::MAX)?;
-    let [size, max, memory] = [bytes, limit, settings.budget.total].map(HumanBytes);
-    let source = settings.memory_source;
-    let facts = format!("the data take {size}, and the data limit is {max} with {memory} of memory (set by {source})");
-    let advice = "give the server more memory, or raise dataMaxBytes";
-    if bytes >= limit {
-        report.problems.push(format!("{facts}, so zkd would refuse writes that add data; {advice}"));
-    } else if DataLimit::is_close(bytes, limit) {
-        report.notes.push(format!("{facts}, so zkd may soon refuse writes that add data; {advice}"));
-    } else if settings.config.memory.memory_bytes_max.is_none() {
-        report
-            .notes
-            .push(format!("{facts}; if the server gets less than this command, check with --set memoryMaxBytes=SIZE"));
-    }
-    Some(limit)
-}
-
-/// Only zkd locks its directory. An attempt to take the lock could make a starting server fail.
-fn is_locked(directory: &Path) -> std::io::Result<bool> {
-    // The device is not compared, because on btrfs and overlayfs the list has another one than `stat`.
-    let inode = format!(":{} ", directory.metadata()?.ino());
-    Ok(read_kernel_file("/proc/locks")?.lines().any(|lock| lock.contains("FLOCK") && lock.contains(&inode)))
-}
-
-impl Takeover<'_> {
-    /// The commands for the next steps, with the names of Debian's package; see docs/migration.md.
-    fn next_steps(&self, config: &Config, report: &MigrationReport) -> Vec<String> {
-        if !report.problems.is_empty() {
-            return vec!["solve the problems above, and check again".to_owned()];
-        }
-        if self.history == ZkdHistory::Migrated {
-            return vec!["zkd already runs on this data; to change its release, follow docs/upgrading.md".to_owned()];
-        }
-        let (file, data) = (&report.config, config.data_dir.display());
-        let apache = self.apache.unit.as_deref().map_or("zookeeper", |name| name.trim_end_matches(".service"));
-        let start = match &self.zkd.unit {
-            Some(unit) => format!("systemctl enable --now {}", unit.name),
-            None if self.args.overrides.is_empty() => format!("zkd --config {file}    # as the owner of {data}"),
-            None => format!("zkd --config {file}    # as the owner of {data}, with the same --set options"),
-        };
-        let mut steps = vec![
-            format!("systemctl stop {apache}"),
-            format!("tar -C {data} -czf zookeeper-before.tar.gz version-2    # a backup of the data"),
-            start,
-            format!("zkd status --config {file}"),
-            format!(
-                "to roll back, stop zkd and run: systemctl start {apache}    # it reads the data that zkd has written"
-            ),
-        ];
-        if let Some(logs) = config.data_log_dir.as_ref().filter(|logs| **logs != config.data_dir) {
-            let archive = format!(
-                "tar -C {} -czf zookeeper-logs-before.tar.gz version-2    # a backup of the logs",
-                logs.display()
-            );
-            steps.insert(2, archive);
-        }
-        if config.is_distributed() {
-            let text = "migrate one server at a time, the leader last; wait after each until `zkd status` reports follower or observer";
-            steps.insert(0, text.to_owned());
-        }
-        steps
     }
 }

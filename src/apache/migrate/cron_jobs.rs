@@ -37,10 +37,11 @@ const REMOVING_WORDS: [&str; 13] = [
     "--rm",
     "--remove-source-files",
 ];
-/// With these, a compressor keeps its input.
+const COMPRESSORS: [&str; 3] = ["gzip", "bzip2", "xz"];
+/// After a compressor, these make it keep its input.
 const KEEPING_WORDS: [&str; 2] = ["-c", "-k"];
 /// No more than this is read of a file, bytes.
-const FILE_BYTES_MAX: u64 = 256 << 10;
+const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// A warning for each job below `root` that removes snapshots or logs of `data_dirs`, itself or in a script that it calls.
 pub(super) fn warnings(root: &Path, data_dirs: &[&Path]) -> Vec<String> {
@@ -88,10 +89,11 @@ impl JobReader<'_> {
         let names = || all.windows(2).filter(|pair| matches!(pair[0], "-name" | "-iname")).map(|pair| pair[1]);
         let has_data = all.iter().any(is_data) && (names().next().is_none() || names().any(is_data_pattern));
         let removes = |command: &str| {
-            let has =
-                |list: &[&str]| words(command).any(|word| list.contains(&word.rsplit('/').next().unwrap_or(word)));
+            let names = || words(command).map(|word| word.rsplit('/').next().unwrap_or(word));
+            let has = |list: &[&str]| names().any(|name| list.contains(&name));
+            let mut of_compressor = names().skip_while(|name| !COMPRESSORS.contains(name));
             has(&REMOVING_WORDS)
-                && !has(&KEEPING_WORDS)
+                && !of_compressor.any(|word| KEEPING_WORDS.contains(&word))
                 && (has(&["xargs"]) || words(command).any(|word| is_data(&word)))
         };
         if has_data && pipeline.split('|').any(removes) {
@@ -111,10 +113,13 @@ impl JobReader<'_> {
 
     fn call_removes_data(&self, word: &str, has_data: bool) -> bool {
         let path = Path::new(self.dir.as_deref().unwrap_or_default()).join(word);
-        let text = path.strip_prefix("/").map(|path| commands(&self.root.join(path))).unwrap_or_default();
+        let Ok(file) = path.strip_prefix("/").map(|path| self.root.join(path)) else { return false };
+        if !is_script(&file) {
+            return false;
+        }
         let arguments = ["1", "2", "@"].into_iter().filter(|_| has_data).map(str::to_owned);
         let variables = self.variables.iter().cloned().chain(arguments).collect();
-        text.starts_with("#!") && JobReader { variables, dir: None, may_call: false, ..*self }.removes_data(&text)
+        JobReader { variables, dir: None, may_call: false, ..*self }.removes_data(&commands(&file))
     }
 
     /// Whether a word names a data directory, or snapshots or logs in it.
@@ -162,6 +167,11 @@ fn files_at(place: &Path) -> Vec<PathBuf> {
     files
 }
 
+fn is_script(file: &Path) -> bool {
+    let mut start = [0; 2];
+    file.is_file() && File::open(file).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == *b"#!"
+}
+
 /// The text of a file without its comments. It is empty if the file cannot be read.
 fn commands(file: &Path) -> String {
     let mut bytes = Vec::new();
@@ -204,6 +214,8 @@ mod tests {
             "find /data/z* -mtime +7 | xargs -r mv -t /archive",
             "cd /data/zk/version-2 && ls -t snapshot.* | sed 1,3d | xargs rm",
             "cd /opt && ./clean.sh /data/zk",
+            "sh -c 'rm /data/zk/version-2/log.1*'",
+            "flock /run/lock -c 'find /data/zk -mtime +7 -delete'",
         ] {
             assert!(is_named("etc/cron.d/zk", &format!("0 3 * * * zookeeper {job}\n")), "{job}");
         }
@@ -228,6 +240,7 @@ mod tests {
             "find /data/zk -name '*.out' -delete",
             "find /backup/zk/version-2 -name 'snapshot.*' -delete",
             "/opt/clean.sh /backup/zk",
+            "gzip -c /data/zk/version-2/log.1 >/backup/log.gz",
         ] {
             assert!(!is_named("etc/cron.d/zk", &format!("0 3 * * * zookeeper {job}\n")), "{job}");
         }

@@ -1,19 +1,27 @@
 //! `zkd migrate`: helps to replace Apache ZooKeeper servers.
 
 mod access;
+mod accounts;
+mod apache_launch;
 mod apache_release;
 mod check;
 mod comparison;
 mod cron_jobs;
+mod data;
+mod fix;
 mod java_only;
-mod launch;
 mod logins;
+mod next_steps;
 mod ports;
 mod processes;
 mod report;
 mod rollback;
+mod service;
+mod shell_files;
+mod takeover;
 mod trial;
 mod units;
+mod zkd_launch;
 
 use std::fmt::Display;
 use std::process::ExitCode;
@@ -35,16 +43,15 @@ pub(crate) struct MigrateArgs {
 
 #[derive(Debug, Subcommand)]
 enum MigrateCommand {
-    /// Check whether zkd can replace the Apache server that uses this configuration, without a change in behaviour.
+    /// Check whether zkd can replace the Apache server on this host, and print the commands that do it.
     ///
-    /// It compares Apache's settings, including its -D options, with those that zkd's service will have, and loads the data. It
-    /// changes nothing without --fix. Exits with status 0 if the server is ready, and with status 2 if it is not or the configuration
-    /// is unreadable.
+    /// Run it as root while Apache is running. It compares that process with zkd's service, and loads the data. It changes nothing
+    /// without --fix. Exits with status 0 if the server is ready, and with status 2 if it is not or the configuration is unreadable.
     Check {
         #[command(flatten)]
         member: CheckArgs,
-        /// First add the missing settings to the file, and turn lines that only zkd would apply into comments. The old file is kept
-        /// as FILE.before-zkd.
+        /// First give zkd the missing settings, in lines that Apache ignores, and turn lines that only zkd would apply into comments.
+        /// The old file is kept as FILE.before-zkd.
         #[arg(long)]
         fix: bool,
     },

@@ -1,4 +1,4 @@
-//! Reads the command lines of this host's processes, to find the server that runs with a configuration file.
+//! What Linux tells about this host's processes: their commands, users, services, files, ports and locks.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,7 +6,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use super::accounts::Account;
 use crate::platform::read_kernel_file;
+
+/// The start time is derived from the uptime, and a script may write a file just before it becomes the JVM.
+const START_TIME_ERROR: Duration = Duration::from_secs(1);
+/// The state of a listening socket in /proc/net/tcp.
+const LISTEN: &str = "0A";
 
 /// A command that runs, or that a service would run.
 #[derive(Clone, Debug, Default)]
@@ -26,29 +32,27 @@ impl Invocation {
         self.words.first().map_or("", |program| file_name(program))
     }
 
+    /// The absolute path of a file that the command names, as the command sees it.
+    pub(super) fn own_path(&self, name: impl AsRef<Path>) -> PathBuf {
+        self.directory.as_deref().unwrap_or_else(|| Path::new("/")).join(name)
+    }
+
     /// Where a file that the command names is seen from here.
-    pub(super) fn path(&self, word: &str) -> PathBuf {
-        let path = self.directory.as_deref().unwrap_or_else(|| Path::new("/")).join(word);
-        let below_root = self.root.as_ref().zip(path.strip_prefix("/").ok()).map(|(root, path)| root.join(path));
-        below_root.unwrap_or(path)
+    pub(super) fn path(&self, name: impl AsRef<Path>) -> PathBuf {
+        let path = self.own_path(name);
+        match (&self.root, path.strip_prefix("/")) {
+            (Some(root), Ok(below)) => root.join(below),
+            _ => path,
+        }
     }
 
-    /// Whether a word names this file.
-    pub(super) fn names(&self, word: &str, file: &Path) -> bool {
-        let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-        identity(file).is_some_and(|own| identity(&self.path(word)) == Some(own))
+    /// Whether the command means this file by that name.
+    pub(super) fn names(&self, name: impl AsRef<Path>, file: &Path) -> bool {
+        is_same_file(&self.path(name), file)
     }
 
-    /// The position of the main class, if this is an Apache server with this configuration. Pulsar has its own class for it.
-    pub(super) fn main_class(&self, config: &Path) -> Option<usize> {
-        self.main_class_with(|file| self.names(file, config))
-    }
-
-    /// The same for any configuration that `is_wanted` accepts.
-    pub(super) fn main_class_with(&self, is_wanted: impl Fn(&str) -> bool) -> Option<usize> {
-        let is_class =
-            |word: &str| word.starts_with("org.apache.") && word.contains(".zookeeper.") && !word.contains('/');
-        self.words.windows(2).position(|pair| is_class(&pair[0]) && is_wanted(&pair[1]))
+    pub(super) fn variable(&self, name: &str) -> Option<String> {
+        self.variables.get(name).cloned()
     }
 }
 
@@ -56,8 +60,16 @@ pub(super) fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
+/// Whether both paths lead to one file that exists.
+pub(super) fn is_same_file(one: &Path, other: &Path) -> bool {
+    match (fs::metadata(one), fs::metadata(other)) {
+        (Ok(one), Ok(other)) => one.dev() == other.dev() && one.ino() == other.ino(),
+        _ => false,
+    }
+}
+
 /// A process of this host.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct RunningProcess {
     pub(super) id: u32,
     pub(super) command: Invocation,
@@ -65,33 +77,122 @@ pub(super) struct RunningProcess {
     pub(super) is_readable: bool,
 }
 
-/// When a process was started.
-pub(super) fn start_time(id: u32) -> Option<SystemTime> {
-    let (own, uptime) = (read_kernel_file(format!("/proc/{id}/stat")).ok()?, read_kernel_file("/proc/uptime").ok()?);
-    let ticks: f64 = own.rsplit(')').next()?.split_whitespace().nth(19)?.parse().ok()?;
-    let age = uptime.split(' ').next()?.parse::<f64>().ok()? - ticks / rustix::param::clock_ticks_per_second() as f64;
-    SystemTime::now().checked_sub(Duration::try_from_secs_f64(age).ok()?)
-}
+impl RunningProcess {
+    /// The processes that may be servers, as far as this user can see them. There are none on a system without /proc.
+    pub(super) fn servers() -> Vec<Self> {
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        ids.filter(|id| *id != std::process::id()).filter_map(Self::server).collect()
+    }
 
-/// All processes that this user can see. There are none on a system without /proc.
-pub(super) fn running() -> Vec<RunningProcess> {
-    let process = |entry: fs::DirEntry| {
-        let (id, path) = (entry.file_name().to_str()?.parse().ok()?, entry.path());
+    fn server(id: u32) -> Option<Self> {
+        let directory = PathBuf::from(format!("/proc/{id}"));
         let list = |name: &str| {
-            let bytes = fs::read(path.join(name)).ok()?;
+            let bytes = fs::read(directory.join(name)).ok()?;
             Some(String::from_utf8_lossy(&bytes).split_terminator('\0').map(str::to_owned).collect::<Vec<_>>())
         };
-        let words = list("cmdline").filter(|words| !words.is_empty())?;
-        let is_server = |word: &String| word.contains("zookeeper") || word.contains("zkd") || word.starts_with('@');
-        let environment = words.iter().any(is_server).then(|| list("environ"))?;
-        let pair = |text: &String| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let words = list("cmdline")?;
+        if !words.iter().any(|word| word.contains("zookeeper") || word.contains("zkd") || word.starts_with('@')) {
+            return None;
+        }
+        let environment = list("environ");
+        let pairs = environment.iter().flatten().filter_map(|text| text.split_once('='));
         let command = Invocation {
             words,
-            variables: environment.iter().flatten().filter_map(pair).collect(),
-            directory: fs::read_link(path.join("cwd")).ok(),
-            root: Some(path.join("root")).filter(|root| root.is_dir()),
+            variables: pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            directory: fs::read_link(directory.join("cwd")).ok(),
+            root: Some(directory.join("root")).filter(|root| root.is_dir()),
         };
-        Some(RunningProcess { id, command, is_readable: environment.is_some() })
-    };
-    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(process).collect()
+        Some(Self { id, command, is_readable: environment.is_some() })
+    }
+
+    fn read(&self, name: &str) -> Option<String> {
+        read_kernel_file(format!("/proc/{}/{name}", self.id)).ok()
+    }
+
+    /// Whether the process may have read another content of this file than the present one.
+    pub(super) fn started_before_edit_of(&self, file: &Path) -> bool {
+        match (self.start_time(), fs::metadata(file).and_then(|file| file.modified())) {
+            (Some(started), Ok(modified)) => modified > started + START_TIME_ERROR,
+            _ => false,
+        }
+    }
+
+    fn start_time(&self) -> Option<SystemTime> {
+        let ticks: f64 = self.read("stat")?.rsplit(')').next()?.split_whitespace().nth(19)?.parse().ok()?;
+        let uptime: f64 = read_kernel_file("/proc/uptime").ok()?.split(' ').next()?.parse().ok()?;
+        let age = uptime - ticks / rustix::param::clock_ticks_per_second() as f64;
+        SystemTime::now().checked_sub(Duration::try_from_secs_f64(age).ok()?)
+    }
+
+    pub(super) fn account(&self) -> Option<Account> {
+        let status = self.read("status")?;
+        let numbers = |field: &str| -> Option<Vec<u32>> {
+            let line = status.lines().find_map(|line| line.strip_prefix(field))?;
+            line.split_whitespace().map(|number| number.parse().ok()).collect()
+        };
+        Some(Account {
+            user: *numbers("Uid:")?.first()?,
+            group: *numbers("Gid:")?.first()?,
+            groups: numbers("Groups:")?,
+        })
+    }
+
+    /// The system service in which it runs. That may be a supervisor's, or cron's.
+    pub(super) fn service(&self) -> Option<String> {
+        let groups = self.read("cgroup")?;
+        let path = groups.lines().find_map(|line| Some(line.split_once(":/system.slice/")?.1))?;
+        path.split('/').find(|part| part.ends_with(".service")).map(str::to_owned)
+    }
+
+    /// Whether it has the network of this process. `false` if this user may not know.
+    pub(super) fn shares_network(&self) -> bool {
+        is_same_file(Path::new(&format!("/proc/{}/ns/net", self.id)), Path::new("/proc/self/ns/net"))
+    }
+
+    fn descriptors(&self) -> impl Iterator<Item = PathBuf> {
+        fs::read_dir(format!("/proc/{}/fd", self.id)).into_iter().flatten().flatten().map(|entry| entry.path())
+    }
+
+    /// The names of its open files and sockets.
+    pub(super) fn open_files(&self) -> Vec<PathBuf> {
+        self.descriptors().filter_map(|descriptor| fs::read_link(descriptor).ok()).collect()
+    }
+
+    /// The listening TCP ports in its network, and for each whether this process has it.
+    pub(super) fn listeners(&self) -> BTreeMap<u16, bool> {
+        let own = self.open_files();
+        let tables = ["net/tcp", "net/tcp6"].map(|name| self.read(name).unwrap_or_default());
+        let mut ports = BTreeMap::new();
+        for line in tables.iter().flat_map(|table| table.lines()) {
+            if let [_, local, _, LISTEN, _, _, _, _, _, inode, ..] = line.split_whitespace().collect::<Vec<_>>()[..]
+                && let Some(port) = local.rsplit(':').next().and_then(|port| u16::from_str_radix(port, 16).ok())
+            {
+                *ports.entry(port).or_default() |= own.contains(&format!("socket:[{inode}]").into());
+            }
+        }
+        ports
+    }
+
+    pub(super) fn listens_on(&self, port: u16) -> bool {
+        self.listeners().get(&port) == Some(&true)
+    }
+}
+
+/// The ID of the process that has locked this directory. An attempt to take the lock could make a starting server fail.
+pub(super) fn lock_holder(directory: &Path) -> Option<u32> {
+    let locked = directory.metadata().ok()?;
+    let device = format!("{:02x}:{:02x}", rustix::fs::major(locked.dev() as _), rustix::fs::minor(locked.dev() as _));
+    for line in read_kernel_file("/proc/locks").ok()?.lines() {
+        let [_, "FLOCK", _, _, id, file, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else { continue };
+        let (Ok(id), Some(lock_device)) = (id.parse(), file.strip_suffix(&format!(":{}", locked.ino()))) else {
+            continue;
+        };
+        // On btrfs and overlayfs, the list has another device than `stat`. The holder's descriptors tell then.
+        let holder = RunningProcess { id, command: Invocation::default(), is_readable: false };
+        if lock_device == device || holder.descriptors().any(|open| is_same_file(&open, directory)) {
+            return Some(id);
+        }
+    }
+    None
 }

@@ -33,14 +33,34 @@ pub struct MigrationReport {
     pub data: Option<Data>,
     /// Settings that must be the same on all servers, both Apache and zkd.
     pub same_everywhere: BTreeMap<&'static str, String>,
-    /// What the Apache server does through its JVM, and a migration would end.
+    /// What a migration would change, and the operator may accept.
     pub warnings: Vec<String>,
     /// Differences and settings that users should know.
     pub notes: Vec<String>,
     /// Problems that must be solved before a migration.
     pub problems: Vec<String>,
-    /// The next steps, most of them commands.
+    /// The next steps, as lines for a shell.
     pub next: Vec<String>,
+    /// The steps of a rollback to Apache, as lines for a shell.
+    pub back: Vec<String>,
+    /// The release of the Apache server, if it is known.
+    pub apache_release: Option<String>,
+    /// Whether the only problem is that there are no data, as for a new server.
+    #[serde(skip)]
+    pub(super) lacks_data: bool,
+    #[serde(skip)]
+    pub(super) detail: Detail,
+}
+
+/// How much of a report its text has. The verdict, the problems, the warnings and the commands are always there.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Detail {
+    /// Nothing else.
+    Migration,
+    /// Also what a rollback needs.
+    Rollback,
+    #[default]
+    All,
 }
 
 /// The keys of a configuration.
@@ -103,15 +123,50 @@ impl MigrationReport {
 
 impl fmt::Display for MigrationReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ready = if self.ready { "ready: zkd can take over" } else { "NOT READY" };
-        writeln!(f, "{}: {ready}", self.config)?;
-        if let Some(server) = &self.server {
-            writeln!(f, "server: {server}")?;
-        }
+        let verdict = match (self.ready, self.lacks_data) {
+            (true, _) => "ready: zkd can take over",
+            (false, true) => "valid, but there are no data to take over",
+            (false, false) => "NOT READY",
+        };
+        writeln!(f, "{}: {verdict}", Safe(&self.config))?;
+        self.write_server(f)?;
         list(f, "fixed", &self.fixed)?;
         list(f, "problems", &self.problems)?;
-        list(f, "lines to add to the file, which --fix does", &self.lines_to_add)?;
+        if self.detail == Detail::All {
+            list(f, "lines to add to the file, which --fix does", &self.lines_to_add)?;
+        }
         list(f, "warnings", &self.warnings)?;
+        if self.detail == Detail::All {
+            self.write_details(f)?;
+        }
+        if self.detail != Detail::Migration {
+            list(f, "before a rollback to Apache", &self.rollback)?;
+        }
+        list(f, "next", &self.next)?;
+        list(f, "to roll back", &self.back)
+    }
+}
+
+impl MigrationReport {
+    fn write_server(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(server) = &self.server else { return Ok(()) };
+        write!(f, "server: {server}")?;
+        if self.detail != Detail::All {
+            if let Some(release) = &self.apache_release {
+                write!(f, "; Apache {release}")?;
+            }
+            if let Some(data) = &self.data {
+                write!(f, "; {} znodes", data.znodes)?;
+            }
+            write!(f, "; --verbose has details")?;
+        }
+        writeln!(f)
+    }
+
+    fn write_details(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(release) = &self.apache_release {
+            writeln!(f, "Apache's release: {release}")?;
+        }
         writeln!(
             f,
             "keys: {} understood, {} ignored, {} refused",
@@ -133,9 +188,7 @@ impl fmt::Display for MigrationReport {
                 writeln!(f, "  {key}={}", Safe(value))?;
             }
         }
-        list(f, "notes", &self.notes)?;
-        list(f, "before a rollback to Apache", &self.rollback)?;
-        list(f, "next", &self.next)
+        list(f, "notes", &self.notes)
     }
 }
 
@@ -145,7 +198,10 @@ impl fmt::Display for Data {
         writeln!(
             f,
             "data: {} snapshots in {}, {} logs in {}",
-            self.snapshots, self.data_dir, self.logs, self.data_log_dir
+            self.snapshots,
+            Safe(&self.data_dir),
+            self.logs,
+            Safe(&self.data_log_dir)
         )?;
         let from = self.loaded_snapshot.as_deref().unwrap_or("an empty tree");
         writeln!(f, "  loaded {from} and {} txns up to {}", self.replayed_txns, self.last_zxid)?;
@@ -162,10 +218,7 @@ pub(super) fn list(f: &mut fmt::Formatter<'_>, title: &str, lines: &[String]) ->
     }
     writeln!(f, "{title}:")?;
     for text in lines {
-        // Further lines of an item are for pasting into a file.
-        text.split('\n')
-            .enumerate()
-            .try_for_each(|(at, line)| writeln!(f, "{}{}", if at == 0 { "  " } else { "      " }, Safe(line)))?;
+        writeln!(f, "  {}", Safe(text))?;
     }
     Ok(())
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use super::apache_launch::ApacheLaunch;
 use super::apache_release::ApacheRelease;
 use super::comparison::{SettingsComparison, property_of, shown};
-use super::launch::ApacheLaunch;
 use crate::config::{Config, SharedSettings};
 
 const FACTORY: &str = "zookeeper.serverCnxnFactory";
@@ -22,8 +22,8 @@ pub(super) fn advice(
     let mut advice = Vec::new();
     let value = |key: &str| config.written.effective().find(|(name, _)| *name == key).map(|(_, value)| value);
     let has_netty = value("serverCnxnFactory").into_iter().map(str::to_owned);
-    let mut has_netty =
-        has_netty.chain(apache.properties().into_iter().filter(|(name, _)| name == FACTORY).map(|(_, class)| class));
+    let mut has_netty = has_netty
+        .chain(apache.jvm.properties().into_iter().filter(|(name, _)| name == FACTORY).map(|(_, class)| class));
     if may_be_before_3_10 && config.tls.serves_clients() && !has_netty.any(|class| class.contains("Netty")) {
         advice.push(
             "Apache needs this line for TLS: serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory"

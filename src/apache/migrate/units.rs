@@ -9,16 +9,19 @@ use super::processes::Invocation;
 use crate::server::config_files::read;
 
 /// Where units are, below the root. An earlier directory takes precedence.
-const DIRECTORIES: [&str; 6] = [
+const DIRECTORIES: [&str; 9] = [
     "etc/systemd/system.control",
+    "run/systemd/system.control",
+    "run/systemd/transient",
     "etc/systemd/system",
     "run/systemd/system",
     "usr/local/lib/systemd/system",
     "usr/lib/systemd/system",
     "lib/systemd/system",
+    "run/systemd/generator.late",
 ];
 
-/// The section `[Service]` of a unit.
+/// The sections `[Unit]` and `[Service]` of a unit.
 #[derive(Clone, Debug)]
 pub(super) struct ServiceUnit {
     pub(super) name: String,
@@ -32,8 +35,10 @@ impl ServiceUnit {
         let files = files_in(DIRECTORIES.iter().map(|directory| root.join(directory)), ".service");
         let unit = |(name, file): (OsString, PathBuf)| {
             let name = name.into_string().ok().filter(|name| !name.ends_with("@.service"))?;
-            let drop_ins =
-                files_in(DIRECTORIES.iter().map(|directory| root.join(directory).join(format!("{name}.d"))), ".conf");
+            // Drop-ins in `service.d` are for all services, unless the unit has its own of the same name.
+            let places = [format!("{name}.d"), "service.d".to_owned()];
+            let directories = places.iter().flat_map(|place| DIRECTORIES.map(|dir| root.join(dir).join(place)));
+            let drop_ins = files_in(directories, ".conf");
             let texts: Vec<_> =
                 [file].into_iter().chain(drop_ins.into_values()).filter_map(|file| text_of(&file)).collect();
             Some(Self::parse(&name, &texts.join("\n\n")))
@@ -46,7 +51,7 @@ impl ServiceUnit {
         let lines: Vec<_> = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])).collect();
         for line in lines.join("\n").replace("\\\n", " ").lines() {
             if line.starts_with('[') {
-                is_service = line == "[Service]";
+                is_service = matches!(line, "[Unit]" | "[Service]");
             } else if let Some((key, value)) = line.split_once('=').filter(|_| is_service) {
                 let values = directives.entry(key.trim().to_owned()).or_default();
                 match value.trim() {
@@ -58,16 +63,13 @@ impl ServiceUnit {
         Self { name: name.to_owned(), directives }
     }
 
-    /// Whether it starts at boot.
-    pub(super) fn is_enabled(&self) -> bool {
-        let targets = fs::read_dir("/etc/systemd/system").into_iter().flatten().flatten().map(|entry| entry.path());
-        let mut wanted = targets.filter(|target| target.extension().is_some_and(|ending| ending == "wants"));
-        wanted.any(|target| target.join(&self.name).is_symlink())
-    }
-
     /// The value of a directive that has only one.
     pub(super) fn value(&self, key: &str) -> Option<&str> {
         self.directives.get(key)?.last().map(String::as_str)
+    }
+
+    pub(super) fn is_on(&self, key: &str) -> bool {
+        self.value(key).is_some_and(|value| !["no", "false", "off", "0"].contains(&value))
     }
 
     /// The words of all lines of a directive.
@@ -88,7 +90,7 @@ impl ServiceUnit {
         files.map(|file| file.trim_start_matches('-').to_owned())
     }
 
-    /// What `ExecStart` runs. The command of `sh -c` counts as further words.
+    /// What `ExecStart` runs.
     pub(super) fn command(&self) -> Invocation {
         let pair = |text: String| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
         let mut variables: BTreeMap<_, _> = self.list("Environment").into_iter().filter_map(pair).collect();
@@ -97,9 +99,8 @@ impl ServiceUnit {
         }
         let mut words = Vec::new();
         for word in quoted_words(self.value("ExecStart").unwrap_or_default().trim_start_matches(['-', ':', '+', '!'])) {
-            let is_script = words.last().is_some_and(|last| last == "-c") && word.contains(' ');
             let text = expanded(&word, &variables);
-            if is_script || word.starts_with('$') && !word.starts_with("${") {
+            if word.starts_with('$') && !word.starts_with("${") {
                 words.extend(quoted_words(&text));
             } else {
                 words.push(text);
@@ -121,8 +122,14 @@ fn text_of(file: &Path) -> Option<String> {
     file.is_file().then(|| read(file).ok())?
 }
 
+/// A word of a directive, in which systemd replaces nothing.
+pub(super) fn unit_word(text: &str) -> String {
+    let escaped = text.replace('\\', "\\\\").replace('"', "\\\"").replace('%', "%%");
+    if text.contains([' ', '\t', '"', '\'', '\\']) { format!("\"{escaped}\"") } else { escaped }
+}
+
 /// Splits at white space that is neither quoted nor escaped, and removes the quotes.
-pub(super) fn quoted_words(text: &str) -> Vec<String> {
+fn quoted_words(text: &str) -> Vec<String> {
     let (mut words, mut word, mut quote, mut rest) = (Vec::new(), None::<String>, None, text.chars());
     while let Some(c) = rest.next() {
         match c {
@@ -200,7 +207,7 @@ mod tests {
         let units = ServiceUnit::all(root.path());
         assert_eq!(units[0].command().words, ["/bin/java", "-Da=1", "-Xmx1g", "-Db=1", "-Dc=2", "-Dd=e f", "x y/z"]);
         assert_eq!((units.len(), units[0].value("User")), (1, None));
-        let shell = ServiceUnit::parse("", "[Service]\nEnvironment=A=-Da\nExecStart=/bin/sh -c 'exec java ${A} Main'");
-        assert_eq!(shell.command().words[2..], ["exec", "java", "-Da", "Main"]);
+        write("etc/systemd/system/service.d/all.conf", "[Service]\nPrivateTmp=yes");
+        assert!(ServiceUnit::all(root.path())[0].is_on("PrivateTmp"));
     }
 }

@@ -1,13 +1,19 @@
-//! Reads zookeeper-env.sh and java.env on a machine without a shell, such as the container image. The files may then only assign
-//! variables.
+//! Reads a shell file that only assigns variables, without running it: for the container image without a shell, and for
+//! `zkd migrate check`.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
 
+use crate::jvm_options::Variables;
+
 /// Adds the assignments in `text` to `variables`. Stops before the first line that needs a shell, and returns its number as an
-/// error.
-pub(super) fn read(text: &str, variables: &mut BTreeMap<String, String>) -> Result<(), usize> {
+/// error. A value can also refer to the variables of the `environment`.
+pub(crate) fn read(
+    text: &str,
+    variables: &mut BTreeMap<String, String>,
+    environment: Variables<'_>,
+) -> Result<(), usize> {
     for (number, line) in joined(text) {
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {
@@ -17,7 +23,8 @@ pub(super) fn read(text: &str, variables: &mut BTreeMap<String, String>) -> Resu
         if exported.is_some_and(is_name) {
             continue;
         }
-        match assignment(exported.unwrap_or(line), variables) {
+        let known = |name: &str| variables.get(name).cloned().or_else(|| environment(name));
+        match assignment(exported.unwrap_or(line), &known) {
             Some((name, value)) => variables.insert(name, value),
             None => return Err(number),
         };
@@ -59,7 +66,7 @@ fn ends_in_backslash(line: &str) -> bool {
     false
 }
 
-fn assignment(line: &str, variables: &BTreeMap<String, String>) -> Option<(String, String)> {
+fn assignment(line: &str, variables: Variables<'_>) -> Option<(String, String)> {
     let (name, value) = line.split_once('=')?;
     Some((is_name(name).then(|| name.to_owned())?, word(value, variables)?))
 }
@@ -70,7 +77,7 @@ fn is_name(text: &str) -> bool {
 }
 
 /// Expands one word: removes quotes and inserts variables. `None` if it needs a shell, or if anything but a comment follows it.
-fn word(text: &str, variables: &BTreeMap<String, String>) -> Option<String> {
+fn word(text: &str, variables: Variables<'_>) -> Option<String> {
     let (mut word, mut quote, mut rest) = (String::new(), None, text.chars().peekable());
     while let Some(c) = rest.next() {
         match (quote, c) {
@@ -99,15 +106,14 @@ fn word(text: &str, variables: &BTreeMap<String, String>) -> Option<String> {
 }
 
 /// The value of the variable whose name follows a `$`, with or without braces.
-fn variable(rest: &mut Peekable<Chars<'_>>, variables: &BTreeMap<String, String>) -> Option<String> {
+fn variable(rest: &mut Peekable<Chars<'_>>, variables: Variables<'_>) -> Option<String> {
     let braced = rest.next_if_eq(&'{').is_some();
     let mut name = String::new();
     while let Some(c) = rest.next_if(|c| c.is_ascii_alphanumeric() || *c == '_') {
         name.push(c);
     }
     let is_whole = is_name(&name) && (!braced || rest.next_if_eq(&'}').is_some());
-    let value = || variables.get(&name).cloned().or_else(|| std::env::var(&name).ok()).unwrap_or_default();
-    is_whole.then(value)
+    is_whole.then(|| variables(&name).unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -116,7 +122,7 @@ mod tests {
 
     fn taken(text: &str) -> (Vec<(String, String)>, Result<(), usize>) {
         let mut variables = BTreeMap::new();
-        let end = read(text, &mut variables);
+        let end = read(text, &mut variables, &|_| None);
         (variables.into_iter().collect(), end)
     }
 

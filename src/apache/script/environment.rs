@@ -24,12 +24,10 @@ pub(super) struct ScriptContext<'a> {
     pub(super) bin_dir: &'a str,
     /// The directory of the configuration and of these files.
     pub(super) config_dir: &'a str,
-    /// The script's environment, if it is not that of this process.
-    pub(super) environment: Option<&'a BTreeMap<String, String>>,
 }
 
 /// The files, in the order in which Apache sources them.
-pub(super) const FILES: [&str; 2] = ["zookeeper-env.sh", "java.env"];
+pub(crate) const FILES: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 
 /// Apache's scripts need bash. If there is none, another shell is used, as long as it reports no error.
 const SHELLS: [&str; 2] = ["bash", "sh"];
@@ -53,11 +51,6 @@ const OF_THE_SHELL: [&str; 6] = ["_", "SHLVL", "PWD", "OLDPWD", "UMASK", "DESCRI
 /// settings, so the server must not start without them.
 pub(super) fn variables(at: &ScriptContext<'_>) -> Result<BTreeMap<String, String>, String> {
     variables_from_shells(&SHELLS, &script_files(at), at)
-}
-
-/// Like [`variables`], for other files.
-pub(super) fn variables_of(files: &[String], at: &ScriptContext<'_>) -> Result<BTreeMap<String, String>, String> {
-    variables_from_shells(&SHELLS, files, at)
 }
 
 fn script_files(at: &ScriptContext<'_>) -> Vec<String> {
@@ -92,7 +85,7 @@ fn variables_from_shells(
     let mut variables = own_variables(at);
     for file in &files {
         let text = fs::read(file).map_err(|error| format!("{file}: {error}"))?;
-        assignments::read(&String::from_utf8_lossy(&text), &mut variables).map_err(|line| {
+        assignments::read(&String::from_utf8_lossy(&text), &mut variables, &|name| env::var(name).ok()).map_err(|line| {
             format!("{file}:{line}: this line needs a shell, and there is none on this machine; write NAME=VALUE, or install bash")
         })?;
     }
@@ -137,15 +130,12 @@ fn run_with_shell(shell: &str, all: &[String], at: &ScriptContext<'_>) -> Result
     let source = |file: &String| {
         let quoted = |text: &str| format!("'{}'", text.replace('\'', "'\\''"));
         // In Apache's script, an earlier file may change the directory.
-        let beside = file.strip_prefix(at.config_dir).filter(|name| name.starts_with('/') && at.environment.is_none());
+        let beside = file.strip_prefix(at.config_dir).filter(|name| name.starts_with('/'));
         let file = beside.map_or_else(|| quoted(file), |name| format!("\"$ZOOCFGDIR\"{}", quoted(name)));
         format!("if [ -f {file} ]; then . {file} 3>&-; fi\n")
     };
     let script =
         SCRIPT.replace("SOURCE_FILES\n", &all.iter().map(source).collect::<String>()) + PRINT_ENVIRONMENT + " >&3\n";
-    if let Some(environment) = at.environment {
-        command.env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path))).envs(environment);
-    }
     command.args(["-c", &script, at.called]).args(at.args).envs(own_variables(at)).stdin(Stdio::inherit());
     command.stderr(if is_bash { Stdio::inherit() } else { Stdio::piped() });
     let ended = command.output().map_err(failed)?;
@@ -162,7 +152,7 @@ fn run_with_shell(shell: &str, all: &[String], at: &ScriptContext<'_>) -> Result
             ended.status
         )));
     }
-    Ok(changed_variables(&ended.stdout, at.environment))
+    Ok(changed_variables(&ended.stdout))
 }
 
 /// The first line of an error message, up to an equals sign: a password may follow it.
@@ -172,16 +162,13 @@ fn first_line(message: &[u8], file: &str) -> String {
     if line.is_empty() { format!("{file}: not a shell script") } else { line.to_owned() }
 }
 
-/// The variables that differ from the environment of this process, which also takes over the shell's limits. If the shell had the
-/// environment `before` instead, all variables. A zero byte ends each variable in `environment`.
-fn changed_variables(environment: &[u8], before: Option<&BTreeMap<String, String>>) -> BTreeMap<String, String> {
+/// The variables that differ from the environment of this process, which also takes over the shell's limits.
+/// A zero byte ends each variable in `environment`.
+fn changed_variables(environment: &[u8]) -> BTreeMap<String, String> {
     let pairs = environment.split(|byte| *byte == 0).map(String::from_utf8_lossy);
     let all: BTreeMap<_, _> = pairs
         .filter_map(|pair| pair.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())))
         .collect();
-    if let Some(before) = before {
-        return before.keys().map(|name| (name.clone(), String::new())).chain(all).collect();
-    }
     if let Some(mask) = all.get("UMASK").and_then(|mask| RawMode::from_str_radix(mask, 8).ok()) {
         rustix::process::umask(Mode::from_bits_truncate(mask));
     }
@@ -210,13 +197,7 @@ mod tests {
     /// The value of `SERVER_JVMFLAGS` after one of these shells has run the files.
     fn flags(shells: &[&str], dir: &Path) -> Result<String, String> {
         let (dir, args) = (dir.display().to_string(), ["start".to_owned()]);
-        let at = ScriptContext {
-            called: "/opt/bin/zkServer.sh",
-            args: &args,
-            bin_dir: "/opt/bin",
-            config_dir: &dir,
-            environment: None,
-        };
+        let at = ScriptContext { called: "/opt/bin/zkServer.sh", args: &args, bin_dir: "/opt/bin", config_dir: &dir };
         variables_from_shells(shells, &script_files(&at), &at)
             .map(|variables| variables.get("SERVER_JVMFLAGS").cloned().unwrap_or_default())
     }

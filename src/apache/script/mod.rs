@@ -1,6 +1,6 @@
 //! What Apache's scripts have in common: they find the configuration file, and read the shell files beside it (TO-05).
 
-mod assignments;
+pub(crate) mod assignments;
 pub(crate) mod cleanup;
 mod environment;
 pub(crate) mod initialize;
@@ -12,13 +12,18 @@ use std::collections::BTreeMap;
 use std::env;
 use std::path::{Path, PathBuf};
 
+pub(crate) use self::environment::FILES;
 use self::environment::ScriptContext;
-use crate::config::{JVM_VARIABLES, all_jvm_properties, jvm_properties};
+use crate::config::AppliedOptions;
+use crate::jvm_options::{JvmOptions, Locate, Variables};
 use crate::terminal::{print_error_line, print_text};
-use crate::tools::client_args::FLAGS;
+use crate::tools::client_args::{FLAGS, client_properties};
 
 /// The variable in which `zkd container` names the JAAS configuration that applies unless another is named.
 pub(crate) const DEFAULT_JAAS: &str = "ZKD_DEFAULT_JAAS_FILE";
+
+/// The variables that zkServer.sh puts on the JVM's command line. The second takes precedence.
+const SERVER_FLAGS: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
 
 /// The variables and paths that zkEnv.sh sets for all scripts.
 #[derive(Debug, Default)]
@@ -60,7 +65,7 @@ impl ScriptEnv {
             this.config_dir = if is_beside { beside } else { otherwise };
         }
         let (bin_dir, config_dir) = (&this.bin_dir, &this.config_dir);
-        match environment::variables(&ScriptContext { called, args, bin_dir, config_dir, environment: None }) {
+        match environment::variables(&ScriptContext { called, args, bin_dir, config_dir }) {
             Ok(variables) => this.assigned = variables,
             Err(error) => this.files_error = Some(error),
         }
@@ -95,25 +100,23 @@ impl ScriptEnv {
         setting(text, key).or_else(|| self.variable(name).filter(|_| is_left))
     }
 
+    /// The options that Apache's script would give the server's JVM.
+    fn jvm_options(&self) -> JvmOptions {
+        server_options(&|name| self.variable(name), &|file| PathBuf::from(file))
+    }
+
     /// The server's settings from outside its configuration file. If a key occurs twice, the last value applies.
-    fn settings(&self, text: &str) -> Vec<(String, String)> {
-        let mut settings = self.container_settings(text);
-        if self.variable("ZOO_DATADIR_AUTOCREATE_DISABLE").is_some() {
-            settings.push(("zookeeper.datadir.autocreate".to_owned(), "false".to_owned()));
-        }
-        for name in JVM_VARIABLES.into_iter().chain(["SERVER_JVMFLAGS", "JVMFLAGS", "_JAVA_OPTIONS"]) {
-            settings.extend(jvm_properties(&self.variable(name).unwrap_or_default()));
-        }
-        without_those_in(text, settings)
+    fn settings(&self, text: &str) -> AddedSettings {
+        let options = AppliedOptions::new(text, self.jvm_options().settings());
+        [self.container_settings(text), options.settings].concat()
     }
 
     /// The settings that a container's variables stand for.
-    fn container_settings(&self, text: &str) -> Vec<(String, String)> {
+    fn container_settings(&self, text: &str) -> AddedSettings {
         let directories =
             ["dataDir", "dataLogDir"].into_iter().filter_map(|key| Some((key.to_owned(), self.directory(text, key)?)));
-        directories
-            .chain(self.variable(DEFAULT_JAAS).map(|file| ("java.security.auth.login.config".to_owned(), file)))
-            .collect()
+        let jaas = self.variable(DEFAULT_JAAS).map(|file| ("java.security.auth.login.config".to_owned(), file));
+        without_those_in(text, directories.chain(jaas).collect())
     }
 
     /// The text of the configuration file. If it cannot be read, prints the error and returns an empty text.
@@ -125,7 +128,7 @@ impl ScriptEnv {
     }
 }
 
-/// As in Apache, a system property has no effect if the file sets the same key.
+/// A container's defaults have no effect if the file sets the same key.
 fn without_those_in(text: &str, mut settings: AddedSettings) -> AddedSettings {
     settings.retain(|(key, _)| {
         let bare = key.strip_prefix("zookeeper.").unwrap_or(key);
@@ -134,49 +137,18 @@ fn without_those_in(text: &str, mut settings: AddedSettings) -> AddedSettings {
     settings
 }
 
-/// The settings that `zkServer.sh start` adds to those in `config` if it has this environment, and the variables that it ends up with.
-///
-/// # Errors
-/// When zookeeper-env.sh or java.env cannot be read.
-pub(crate) fn settings_beside(
-    config: &Path,
-    environment: &BTreeMap<String, String>,
-) -> Result<(AddedSettings, BTreeMap<String, String>), String> {
-    let files = environment::FILES.map(|name| config.with_file_name(name));
-    let mut assigned: BTreeMap<_, _> =
-        env::vars_os().filter_map(|(name, _)| Some((name.into_string().ok()?, String::new()))).collect();
-    assigned.extend(environment.clone().into_iter().chain(variables_of_files(config, &files, environment)?));
-    let env = ScriptEnv { assigned, config: config.display().to_string(), ..ScriptEnv::default() };
-    Ok((env.settings(&env.config_text()), env.assigned))
+/// The options that `zkServer.sh start` gives the JVM, if it has these variables after it has sourced [`FILES`].
+pub(crate) fn server_options(variable: Variables<'_>, locate: Locate<'_>) -> JvmOptions {
+    let mut jvm = JvmOptions::of_script_at(&SERVER_FLAGS, variable, locate);
+    if variable("ZOO_DATADIR_AUTOCREATE_DISABLE").is_some_and(|value| !value.is_empty()) {
+        jvm.options.insert(0, "-Dzookeeper.datadir.autocreate=false".to_owned());
+    }
+    jvm
 }
 
 /// The settings that this process's variables add to a configuration with this text, if it runs in a container.
 pub(crate) fn container_settings(text: &str) -> AddedSettings {
-    without_those_in(text, ScriptEnv::default().container_settings(text))
-}
-
-/// The variables of a script that starts a server with `config`, after it has sourced `files`.
-///
-/// # Errors
-/// When those files cannot be read.
-pub(crate) fn variables_of_files(
-    config: &Path,
-    files: &[PathBuf],
-    environment: &BTreeMap<String, String>,
-) -> Result<BTreeMap<String, String>, String> {
-    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let config_dir = absolute(config).parent().map(|dir| dir.display().to_string()).unwrap_or_default();
-    let files: Vec<_> = files.iter().map(|file| absolute(file).display().to_string()).collect();
-    // Apache's scripts are beside its configuration, unless they are those of a package.
-    let (bin_dir, args) = (format!("{config_dir}/../bin"), ["start".to_owned()]);
-    let at = ScriptContext {
-        called: "zkServer.sh",
-        args: &args,
-        bin_dir: &bin_dir,
-        config_dir: &config_dir,
-        environment: Some(environment),
-    };
-    environment::variables_of(&files, &at)
+    ScriptEnv::default().container_settings(text)
 }
 
 /// Keys and values.
@@ -189,7 +161,7 @@ pub(crate) fn client_flags(called: &str, args: &mut Vec<String>) -> Vec<(String,
     if let Some(why) = &env.files_error {
         print_error_line(format!("zkd: {why}"));
     }
-    FLAGS.iter().flat_map(|name| all_jvm_properties(&env.variable(name).unwrap_or_default())).collect()
+    client_properties(&FLAGS, &|name| env.variable(name))
 }
 
 /// The directory of a script. If it was called without a directory, the shell has found it in `PATH`.

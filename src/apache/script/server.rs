@@ -11,12 +11,13 @@ use rustix::process::{Signal, kill_process};
 
 use super::pid_file::{self, PidFileOwner, pid_of};
 use super::{ScriptEnv, print_error_line, print_text, status};
-use crate::config::is_secret;
+use crate::config::{AppliedOptions, is_secret};
 use crate::disk::{create_directory, create_file};
 use crate::platform::exits_within;
 use crate::server::admin::VERSION;
 use crate::server::hidden_settings;
 use crate::server::script_settings::{self, ScriptSettings};
+use crate::terminal::safe_text::Safe;
 
 /// A server has started if its process still runs after this time.
 const START_WAIT: Duration = Duration::from_secs(1);
@@ -50,11 +51,12 @@ impl Script {
             print_error_line("zkd: JMXPORT has no effect, because zkd has no JMX");
         }
         print_error_line(format!("Using config: {}", self.env.config));
-        if let Some(why) = &self.env.files_error {
-            print_error_line(format!("zkd: {why}"));
-            if ["start", "start-foreground", "restart", "print-cmd"].contains(&action) {
+        let starts = ["start", "start-foreground", "restart", "print-cmd"].contains(&action);
+        if let Some(why) = self.unreadable_options() {
+            print_error_line(format!("zkd: {}", Safe(&why)));
+            if starts {
                 print_error_line(
-                    "zkd: the server is not started: this file may contain security settings; correct the file and try again",
+                    "zkd: the server is not started, because it may lack security settings; correct that and try again",
                 );
                 return ExitCode::FAILURE;
             }
@@ -63,6 +65,11 @@ impl Script {
         if let Some(missing) = self.missing_directory(&text) {
             print_text(&missing);
             return ExitCode::FAILURE;
+        }
+        if matches!(action, "start" | "start-foreground") {
+            for warning in AppliedOptions::new(&text, self.env.jvm_options().settings()).warnings {
+                print_error_line(format!("zkd: {}", Safe(&warning)));
+            }
         }
         match action {
             "start" => self.start(&text),
@@ -107,6 +114,11 @@ impl Script {
         PidFileOwner::of(pid_file, Path::new(&self.env.directory(text, "dataDir").unwrap_or_default()))
     }
 
+    /// Why the server would not get all of its options.
+    fn unreadable_options(&self) -> Option<String> {
+        self.env.files_error.clone().or_else(|| self.env.jvm_options().unreadable.into_iter().next())
+    }
+
     /// The server's arguments and its secret settings. Secrets are passed in the environment, because every user can read command
     /// lines.
     fn words(&self, text: &str) -> (Vec<String>, Vec<(String, String)>) {
@@ -127,8 +139,8 @@ impl Script {
 
     /// The settings that a server would get from [`Script::command`], in the order in which they apply.
     fn all_settings(&self) -> ScriptSettings {
-        if let Some(why) = &self.env.files_error {
-            return Err(why.clone());
+        if let Some(why) = self.unreadable_options() {
+            return Err(why);
         }
         let settings = self.env.settings(&self.env.config_text());
         let hidden = match self.env.assigned.get(hidden_settings::VARIABLE) {
@@ -282,12 +294,13 @@ mod tests {
     }
 
     #[test]
-    fn system_properties_are_settings_unless_the_file_sets_the_same_key() {
+    fn system_properties_are_settings_unless_a_line_that_apache_reads_sets_the_same_key() {
         let flags = "-Dzookeeper.snapCount=7 -Dzookeeper.skipACL=yes -Djute.maxbuffer=9 \
                      -Dzookeeper.ssl.keyStore.password=hush";
         let script = script(&[("SERVER_JVMFLAGS", flags), ("JVMFLAGS", "-Dzookeeper.skipACL=no")]);
         let (words, secret) = script.words("snapCount=5\nzookeeper.jute.maxbuffer=8");
-        assert_eq!(words[2..], ["--set", "zookeeper.skipACL=yes", "--set", "zookeeper.skipACL=no"]);
+        let settings: Vec<_> = words[2..].iter().filter(|word| *word != "--set").collect();
+        assert_eq!(settings, ["zookeeper.skipACL=yes", "jute.maxbuffer=9", "zookeeper.skipACL=no"]);
         assert_eq!(secret, [("zookeeper.ssl.keyStore.password".to_owned(), "hush".to_owned())]);
     }
 

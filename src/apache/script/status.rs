@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use super::{ScriptEnv, print_error_line, print_text, setting};
 use crate::client::overview::Endpoint;
-use crate::config::jvm_properties;
+use crate::config::is_zookeeper_property;
+use crate::tools::client_args::client_properties;
 use crate::tools::status::{ask_mode, not_running, tls_for_status};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,8 +43,12 @@ pub(super) fn run(env: &ScriptEnv, text: &str) -> ExitCode {
 
 /// For TLS it uses the key store and trust store of the server, unless `CLIENT_JVMFLAGS` names others.
 fn client_port(env: &ScriptEnv, text: &str, found: &ConfiguredPort) -> anyhow::Result<Endpoint> {
-    let client = || jvm_properties(&env.variable("CLIENT_JVMFLAGS").unwrap_or_default());
-    let tls = found.tls.then(|| tls_for_status(Path::new(&env.config), env.settings(text), client())).transpose()?;
+    let mut tls = None;
+    if found.tls {
+        let mut client = client_properties(&["CLIENT_JVMFLAGS"], &|name| env.variable(name));
+        client.retain(|(name, _)| is_zookeeper_property(name));
+        tls = Some(tls_for_status(Path::new(&env.config), env.settings(text), client)?);
+    }
     let host = found.address.trim_matches(['[', ']']).to_owned();
     Ok(Endpoint { host, port: found.port.parse()?, tls: tls.map(Arc::new) })
 }

@@ -22,6 +22,8 @@ const PATH_KEYS: [&str; 8] = [
 ];
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
+/// Apache copies a line into the property of its key, and so overwrites an option. It does not for this property.
+const WITHOUT_LINE: &str = "zookeeper.observer.syncEnabled";
 
 /// A zoo.cfg as Apache reads it.
 #[derive(Debug)]
@@ -34,6 +36,53 @@ pub struct ApacheView {
     pub refused: Vec<ConfigError>,
     /// What there is to say about the other properties.
     pub notes: Vec<String>,
+    /// The properties that a line of the file replaces by another value.
+    pub overwritten: Vec<String>,
+    /// Whether the file begins with a byte-order mark, which Apache takes for a part of the first key.
+    has_mark: bool,
+}
+
+/// The `-D` options that apply beside a zoo.cfg when zkServer.sh starts zkd.
+#[derive(Debug, Default)]
+pub struct AppliedOptions {
+    /// Later ones take precedence, and all take precedence over the file.
+    pub settings: Vec<(String, String)>,
+    /// One for each line whose value an option replaces.
+    pub warnings: Vec<String>,
+}
+
+impl AppliedOptions {
+    /// A line takes precedence over an option for the same key, unless Apache ignores the line and obeys the option.
+    #[must_use]
+    pub fn new(text: &str, options: Vec<(String, String)>) -> Self {
+        let mut lines = properties::parse("", text).unwrap_or_default();
+        lines.retain(|line| !line.value.is_empty());
+        let mut applied = Self::default();
+        for (name, value) in options {
+            let key = usual_name(&name);
+            let same_key: Vec<_> = lines.iter().filter(|line| usual_name(&line.key) == key).collect();
+            if let Some(last) = same_key.last() {
+                let is_overwritten = same_key.iter().any(|line| reads_line(&line.key)) && name != WITHOUT_LINE;
+                if is_overwritten || !reads_property(&name) {
+                    continue;
+                }
+                let option = Setting::new(SettingSource::CommandLine, &name, &value);
+                if meaning(key, Some(last)) != meaning(key, Some(&option)) {
+                    applied.warnings.push(format!(
+                        "as in Apache, -D{name} takes precedence over the line of {}, which has another value",
+                        last.key
+                    ));
+                }
+            }
+            applied.settings.push((name, value));
+        }
+        applied
+    }
+
+    /// The options that zkd applies, and Apache does not read.
+    pub fn only_in_zkd(self) -> impl Iterator<Item = (String, String)> {
+        self.settings.into_iter().filter(|(name, _)| !reads_property(name))
+    }
 }
 
 /// A key for which zkd would have another value than Apache.
@@ -43,7 +92,7 @@ pub struct SettingDifference {
     pub key: String,
     /// Apache's value; `None` if the key is not set there.
     pub apache: Option<Secret>,
-    /// The keys, as written, of the lines that zkd would apply instead.
+    /// The keys, as written, of the lines that Apache ignores, and zkd would apply.
     pub lines: Vec<String>,
     /// Whether zkd's value comes from its command line or environment.
     pub is_overridden: bool,
@@ -57,33 +106,48 @@ impl ApacheView {
     pub fn new(file: &str, text: &str, system: &[(String, String)]) -> Result<Self, ConfigError> {
         let mut lines = properties::parse(file, text.trim_start_matches(BYTE_ORDER_MARK))?;
         lines.retain(|line| Key::find(&line.key).is_some());
-        let mut view = Self { lines, values: BTreeMap::new(), refused: Vec::new(), notes: Vec::new() };
-        // For Apache, a byte-order mark is part of the first key.
-        let is_garbled =
-            |line: &Setting| text.starts_with(BYTE_ORDER_MARK) && matches!(line.place, SettingSource::Line(_, 1));
-        let mut set: BTreeMap<_, _> =
-            view.lines.iter().filter(|line| reads_line(&line.key) && !is_garbled(line)).map(by_name).collect();
+        let mut view = Self {
+            lines,
+            values: BTreeMap::new(),
+            refused: Vec::new(),
+            notes: Vec::new(),
+            overwritten: Vec::new(),
+            has_mark: text.starts_with(BYTE_ORDER_MARK),
+        };
+        let mut set: BTreeMap<_, _> = view.lines.iter().filter(|line| view.reads(line)).map(by_name).collect();
         // Apache still falls back on this property's old name.
         let old = system.iter().filter(|(name, _)| name == "fsync.warningthresholdms");
         let old = old.map(|(name, value)| (format!("zookeeper.{name}"), value.clone()));
         let last: BTreeMap<_, _> =
             old.chain(system.iter().filter(|(name, _)| is_zookeeper_property(name)).cloned()).collect();
         for (name, value) in &last {
-            // Apache copies a line into the property, and so overwrites it. This property has no line.
-            let is_overwritten = set.contains_key(usual_name(name)) && name != "zookeeper.observer.syncEnabled";
-            if !(is_overwritten && reads_property(name)) {
-                set.extend(view.property(name, value).as_ref().map(by_name));
+            let key = usual_name(name);
+            match set.get(key) {
+                Some(line) if reads_property(name) && name != WITHOUT_LINE => {
+                    let option = Setting::new(SettingSource::CommandLine, name, value);
+                    if meaning(key, Some(line)) != meaning(key, Some(&option)) {
+                        view.overwritten.push(name.clone());
+                    }
+                }
+                Some(_) | None => set.extend(view.property(name, value).as_ref().map(by_name)),
             }
         }
         view.values = set;
         Ok(view)
     }
 
+    fn reads(&self, line: &Setting) -> bool {
+        let is_garbled = self.has_mark && matches!(line.place, SettingSource::Line(_, 1));
+        reads_line(&line.key) && !is_garbled
+    }
+
     fn property(&mut self, name: &str, value: &str) -> Option<Setting> {
         let setting = Setting::new(SettingSource::CommandLine, name, value);
         if !reads_property(name) {
-            let why = if Key::find(name).is_some() { "Apache does not read it either" } else { "zkd does not need it" };
-            self.notes.push(format!("-D{name} has no effect after the migration: {why}"));
+            self.notes.push(match Key::find(name) {
+                Some(_) => format!("Apache does not read -D{name}"),
+                None => format!("-D{name} has no effect after the migration: zkd does not need it"),
+            });
             return None;
         }
         if let Some((instead, why)) = keys::fallback(&setting) {
@@ -119,7 +183,7 @@ impl ApacheView {
         let names: BTreeSet<_> = zkd.keys().chain(self.values.keys()).filter(is_apaches).collect();
         let difference = |name: &String| {
             let (apache, own) = (self.values.get(name), zkd.get(name));
-            let lines = self.lines.iter().filter(|line| usual_name(&line.key) == name);
+            let lines = self.lines.iter().filter(|line| usual_name(&line.key) == name && !self.reads(line));
             (meaning(name, apache) != meaning(name, own)).then(|| SettingDifference {
                 key: apache.map_or(name.as_str(), Setting::name).to_owned(),
                 apache: apache.map(|setting| Secret(setting.value.clone())),
@@ -128,6 +192,14 @@ impl ApacheView {
             })
         };
         names.into_iter().filter_map(difference).collect()
+    }
+
+    /// The keys for which Apache has another value in the `other` view.
+    #[must_use]
+    pub fn keys_that_differ(&self, other: &Self) -> Vec<String> {
+        let names: BTreeSet<_> = self.values.keys().chain(other.values.keys()).collect();
+        let differs = |name: &&String| meaning(name, self.values.get(*name)) != meaning(name, other.values.get(*name));
+        names.into_iter().filter(differs).cloned().collect()
     }
 
     /// A sentence for each value that both servers get, and that means something else to Apache.
@@ -168,6 +240,12 @@ impl SettingDifference {
         self.apache.as_ref().map(|value| value.0.as_str()).or_else(default)
     }
 
+    /// How a line must spell the key so that only zkd reads it. A line that Apache reads would outrank its option for ever.
+    #[must_use]
+    pub fn line_key(&self) -> String {
+        if reads_line(&self.key) { format!("zookeeper.{}", self.key) } else { self.key.clone() }
+    }
+
     /// The value of the line that zoo.cfg needs, if it needs one.
     #[must_use]
     pub fn line_value(&self) -> Option<&str> {
@@ -175,7 +253,7 @@ impl SettingDifference {
     }
 }
 
-/// Returns the bytes of a zoo.cfg without these differences. Apache reads the same settings from it as before.
+/// Returns the bytes of a zoo.cfg without these differences. Only lines that Apache ignores are added or removed.
 #[must_use]
 pub fn with_settings(bytes: &[u8], differences: &[SettingDifference]) -> Vec<u8> {
     // Read as ISO-8859-1, every byte stays as it is, whatever the encoding.
@@ -184,13 +262,13 @@ pub fn with_settings(bytes: &[u8], differences: &[SettingDifference]) -> Vec<u8>
     let end = if text.contains("\r\n") { "\r\n" } else { "\n" };
     let is_replaced = |key: &str| differences.iter().any(|one| one.lines.iter().any(|line| line == key));
     let mut text = properties::commented_out(&text, is_replaced);
-    let line = |one: &SettingDifference| Some(format!("{}={}{end}", one.key, escaped_value(one.line_value()?)));
+    let line = |one: &SettingDifference| Some(format!("{}={}{end}", one.line_key(), escaped_value(one.line_value()?)));
     let lines: String = differences.iter().filter_map(line).collect();
     if !lines.is_empty() {
         // The empty line ends a last line that a backslash continues.
         let last_end = if text.ends_with('\n') { "" } else { end };
         text += &format!(
-            "{last_end}{end}# Apache's settings from outside this file, added by `zkd migrate check --fix`.{end}{lines}"
+            "{last_end}{end}# Apache's settings for zkd, added by `zkd migrate check --fix`. Apache ignores these lines.{end}{lines}"
         );
     }
     mark.iter().copied().chain(text.chars().map(|c| c as u8)).collect()
@@ -239,16 +317,24 @@ fn meaning(name: &str, setting: Option<&Setting>) -> Option<Secret> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{all_jvm_properties, decode};
+    use crate::config::{decode, jvm_property};
+
+    fn properties(options: &str) -> Vec<(String, String)> {
+        options.split(' ').filter_map(jvm_property).collect()
+    }
 
     fn view(text: &str, options: &str) -> ApacheView {
-        ApacheView::new("zoo.cfg", text, &all_jvm_properties(options)).expect("readable")
+        ApacheView::new("zoo.cfg", text, &properties(options)).expect("readable")
     }
 
     /// The lines that a fix adds, and those that it turns into comments.
     fn fix(text: &str, options: &str) -> Vec<String> {
         let fixed = decode(&with_settings(text.as_bytes(), &view(text, options).differences(&[])));
         assert_eq!(view(&fixed, options).differences(&[]), [], "{fixed}");
+        let changed_later = options.replace("=7", "=8");
+        for options in [options, &changed_later, ""] {
+            assert_eq!(view(&fixed, options).keys_that_differ(&view(text, options)), [""; 0], "{fixed}");
+        }
         let is_new =
             |line: &&str| !line.is_empty() && !line.starts_with("# Apache") && !text.lines().any(|old| old == *line);
         fixed.lines().filter(is_new).map(str::to_owned).collect()
@@ -257,15 +343,47 @@ mod tests {
     #[test]
     fn a_line_overwrites_its_property_only_if_apache_reads_it() {
         assert_eq!(fix("snapCount=5", "-Dzookeeper.snapCount=7"), [""; 0]);
-        assert_eq!(fix("", "-Dzookeeper.snapCount=5 -Dzookeeper.snapCount=7"), ["snapCount=7"]);
-        assert_eq!(fix("zookeeper.snapCount=5", "-Dzookeeper.snapCount=7"), ["#zookeeper.snapCount=5", "snapCount=7"]);
+        assert_eq!(fix("", "-Dzookeeper.snapCount=5 -Dzookeeper.snapCount=7"), ["zookeeper.snapCount=7"]);
+        assert_eq!(
+            fix("zookeeper.snapCount=5", "-Dzookeeper.snapCount=7"),
+            ["#zookeeper.snapCount=5", "zookeeper.snapCount=7"]
+        );
         assert_eq!(
             fix("zookeeper.skipACL=yes\njute.maxbuffer=\\\n 9999", ""),
             ["#zookeeper.skipACL=yes", "#jute.maxbuffer=\\", "# 9999"]
         );
         assert_eq!(fix("jute.maxbuffer=4096", "-Djute.maxbuffer=0x1000"), [""; 0]);
         let sync = fix("syncEnabled=true", "-Dzookeeper.observer.syncEnabled=false");
-        assert_eq!(sync, ["#syncEnabled=true", "observer.syncEnabled=false"]);
+        assert_eq!(sync, ["zookeeper.observer.syncEnabled=false"]);
+        assert_eq!(view("snapCount=5", "-Dzookeeper.snapCount=7").overwritten, ["zookeeper.snapCount"]);
+    }
+
+    #[test]
+    fn an_option_outranks_only_a_line_that_apache_ignores() {
+        // The numbers of options that apply, and of warnings.
+        for (line, option, expected) in [
+            ("snapCount=5", "-Dzookeeper.snapCount=7", (0, 0)),
+            ("zookeeper.snapCount=5", "-Dzookeeper.snapCount=7", (1, 1)),
+            ("jute.maxbuffer=5000", "-Djute.maxbuffer=7000", (1, 1)),
+            ("jute.maxbuffer=4096", "-Djute.maxbuffer=0x1000", (1, 0)),
+            ("zookeeper.sslQuorum=false", "-Dzookeeper.sslQuorum=true", (0, 0)),
+            ("", "-Dzookeeper.sslQuorum=true", (1, 0)),
+            ("ssl.keyStore.password=", "-Dzookeeper.ssl.keyStore.password=x", (1, 0)),
+        ] {
+            let applied = AppliedOptions::new(line, properties(option));
+            assert_eq!((applied.settings.len(), applied.warnings.len()), expected, "{line} {option}");
+        }
+    }
+
+    #[test]
+    fn no_property_with_an_empty_value_prevents_the_start() {
+        for property in Key::all().filter_map(Key::property) {
+            let option = [(property.replace(".N", ".1"), String::new())];
+            let started = Config::parse("zoo.cfg", "dataDir=/d", &option);
+            assert!(started.is_ok(), "{property}: {started:?}");
+        }
+        let config = Config::parse("zoo.cfg", "dataDir=/d\nssl.quorum.hostnameVerification=", &[]).expect("valid");
+        assert!(config.tls.quorum_settings.verify_hosts, "a protection keeps its default");
     }
 
     #[test]
@@ -280,7 +398,7 @@ mod tests {
             let view = view("earlyCommit=true", option);
             assert_eq!((view.differences(&[]), view.refused), (Vec::new(), Vec::new()), "{option}");
         }
-        assert_eq!(fix("", "-Dzookeeper.digest.enabled=no"), ["digest.enabled=false"]);
+        assert_eq!(fix("", "-Dzookeeper.digest.enabled=no"), ["zookeeper.digest.enabled=false"]);
         for option in ["-Dzookeeper.authProvider.1=com.example.Own", "-Dzookeeper.enforce.auth.enabled=yes"] {
             assert_eq!(view("", option).refused.len(), 1, "{option}");
         }
@@ -292,7 +410,7 @@ mod tests {
         let fixed = with_settings(b"# \xe9\r\na=b\\", &differences);
         assert!(
             fixed.starts_with(b"# \xe9\r\na=b\\\r\n\r\n# ")
-                && fixed.ends_with(b"\r\nssl.keyStore.password=\\\\\\u00e9\r\n")
+                && fixed.ends_with(b"\r\nzookeeper.ssl.keyStore.password=\\\\\\u00e9\r\n")
         );
     }
 

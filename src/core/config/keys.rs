@@ -167,10 +167,15 @@ pub(super) fn apply(config: &mut Config, setting: &Setting) -> Result<Secret, Co
 }
 
 /// Apache starts with a system property that is not a valid number or Boolean value: it uses the default, or false. For such a
-/// setting, returns the one that applies instead, if any, and a warning. A refusal remains where the value was meant to protect.
+/// setting, returns the one that applies instead, if any, and a warning. A refusal remains where the value was meant to protect,
+/// unless it is empty: templates write such lines for features that are off.
 pub(super) fn fallback(setting: &Setting) -> Option<(Option<Setting>, String)> {
     const PROTECTING_TOPICS: [&str; 6] = ["authentication", "sasl", "tls", "admin", "metrics", "quorum authentication"];
-    let key = Key::find(setting.name()).filter(|key| !PROTECTING_TOPICS.contains(&key.topic))?;
+    let key = Key::find(setting.name())?;
+    let protects = PROTECTING_TOPICS.contains(&key.topic);
+    if protects && !setting.value.is_empty() {
+        return None;
+    }
     // zkServer.sh passes a `-D` option on under the name of its property.
     let is_property = match setting.place {
         SettingSource::Line(..) => matches!(key.in_apache, InApache::Property | InApache::BareProperty),
@@ -178,7 +183,8 @@ pub(super) fn fallback(setting: &Setting) -> Option<(Option<Setting>, String)> {
         SettingSource::Variable(_) | SettingSource::Ensemble | SettingSource::Default => false,
     };
     let error = is_property.then(|| read(&mut Config::default(), setting, ValueContext::default()).err())??;
-    let is_flag = matches!(key.default, KeyDefault::Value("true" | "false"));
+    // An empty value must not switch off a protection that is on by default.
+    let is_flag = !protects && matches!(key.default, KeyDefault::Value("true" | "false"));
     let instead = is_flag.then(|| Setting { value: "false".to_owned(), ..setting.clone() });
     Some((instead, format!("{error}; {INVALID_VALUE} {}", if is_flag { "false" } else { "the default" })))
 }

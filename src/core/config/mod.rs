@@ -50,7 +50,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 pub use admin::{ConsoleAccess, FOUR_LETTER_WORDS};
-pub use apache_view::{ApacheView, SettingDifference, with_settings};
+pub use apache_view::{ApacheView, AppliedOptions, SettingDifference, with_settings};
 pub use applications::{AppMode, AppRule, RevokedIdentity};
 pub use changes::{ConfigChanges, SettingChange};
 pub use client::{ClientConfig, ClientSaslConfig};
@@ -65,9 +65,7 @@ pub use kerberos::{KerberosClient, KerberosService, TicketCache, path_of_keytab}
 pub use keys::{WITHOUT_EFFECT, is_secret, key_of_variable};
 pub use memory::{DataLimit, DataLimitSetting, ElasticShare, LimitErrorCode, MemoryBudget};
 pub use name_rules::NameRules;
-pub use overrides::{
-    JVM_VARIABLES, all_jvm_properties, is_zookeeper_property, jvm_properties, jvm_property, key_value,
-};
+pub use overrides::{is_zookeeper_property, jvm_property, key_value};
 pub use properties::{escaped_value, parse_properties};
 pub use protections::ProtectionKind;
 pub use rate_limit::{LimitedClients, RateLimitRule};

@@ -2,9 +2,6 @@
 
 use super::Key;
 
-/// The variables whose options every JVM gets before those on its command line, in this order.
-pub const JVM_VARIABLES: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
-
 /// Parses `KEY=VALUE`.
 ///
 /// # Errors
@@ -14,18 +11,6 @@ pub fn key_value(text: &str) -> Result<(String, String), String> {
         Some((key, value)) => Ok((key.trim().to_owned(), value.trim().to_owned())),
         None => Err("expected KEY=VALUE".to_owned()),
     }
-}
-
-/// The properties of ZooKeeper in flags for a JVM (`-Dkey=value`). Other flags are for Java, and have no effect here.
-#[must_use]
-pub fn jvm_properties(flags: &str) -> Vec<(String, String)> {
-    all_jvm_properties(flags).into_iter().filter(|(key, _)| is_zookeeper_property(key)).collect()
-}
-
-/// All properties in flags for a JVM. A JAAS configuration can refer to any of them.
-#[must_use]
-pub fn all_jvm_properties(flags: &str) -> Vec<(String, String)> {
-    flags.split_whitespace().filter(|flag| flag.contains('=')).filter_map(jvm_property).collect()
 }
 
 /// The property that one option of a JVM sets. Without `=`, its value is empty.
@@ -48,10 +33,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn system_properties_of_zookeeper_are_taken_from_flags() {
-        let flags = "-Xmx1000m -Dzookeeper.snapCount=7 -Djute.maxbuffer=9 -Dcom.sun.management.jmxremote \
-                     -Djava.awt.headless=true -Dzookeeper.=1";
-        let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
-        assert_eq!(jvm_properties(flags), [pair("zookeeper.snapCount", "7"), pair("jute.maxbuffer", "9")]);
+    fn only_the_properties_of_zookeeper_are_settings() {
+        let names = ["zookeeper.snapCount", "jute.maxbuffer", "java.awt.headless", "zookeeper."];
+        assert_eq!(names.map(is_zookeeper_property), [true, true, false, false]);
     }
 }

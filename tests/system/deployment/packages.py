@@ -236,7 +236,7 @@ def check_installations(debian: BootedDebian, installer: Installer) -> None:
         before = existing_files(debian)
         said = debian.run(installer.install)
         expect_state(debian, title, "disabled", "inactive")
-        assert reason in said and "systemctl enable --now zkd" in said, "%s: expected %r and advice in:\n%s" % (title, reason, said)
+        assert reason in said and "sudo zkd migrate check" in said, "%s: expected %r and advice in:\n%s" % (title, reason, said)
         assert_equal("%s: what the installation has changed" % title, before - existing_files(debian), set())
     debian.run(installer.upgrade)
     expect_state(debian, "an upgrade beside another server", "disabled", "inactive")

@@ -77,30 +77,12 @@ def check_install_script(debian: BootedDebian) -> str:
     return "install.sh: with and without systemd, the server outlasts the terminal, and a failed start is reported"
 
 
-def check_takeover(debian: BootedDebian) -> str:
-    """Apache's unit has a -D option, and the data are where zkd's unit may not write."""
-    check, data = "%s migrate check --config /etc/zookeeper/conf/zoo.cfg" % ZKD, "/usr/local/zookeeper/data"
-    debian.write("/etc/systemd/system/zkd.service", (ROOT / "conf" / "zkd.service").read_text())
-    debian.write("/etc/systemd/system/zk.service", '[Service]\nEnvironment="OPTS=-Xmx1g -Dzookeeper.maxCnxns=77"\nExecStart=/usr/bin/java '
-                 "$OPTS org.apache.zookeeper.server.quorum.QuorumPeerMain /etc/zookeeper/conf/zoo.cfg\n")
-    debian.write("/etc/zookeeper/conf/zoo.cfg", "dataDir=%s\nclientPort=2181\n" % data)
-    debian.run(f"useradd --system other; install -d -o other -m 700 {data} {data}/version-2")
-    report = debian.run(check + "; echo status $?")
-    assert report.endswith("status 2") and "\n  maxCnxns=77\n" in report, report
-    debian.run("mkdir /etc/systemd/system/zkd.service.d")
-    debian.write("/etc/systemd/system/zkd.service.d/override.conf", "\n".join(re.findall(r"(?m)^ {6}(.*)", report)) + "\n")
-    debian.run(check + " --fix && systemctl daemon-reload && systemctl start zkd && %s cli create /written" % ZKD)
-    assert "77" in debian.run("%s config get maxCnxns" % ZKD)
-    debian.run("systemctl stop zkd; rm -r /etc/systemd/system/zk.service /etc/systemd/system/zkd.service.d; systemctl daemon-reload")
-    return "migrate check: the service starts with Apache's options after --fix and the printed override"
-
-
 def main() -> int:
     args = argument_parser(__doc__, with_parts=True).parse_args()
     in_own_mounts()
     with BootedDebian() as debian:
         prepare(debian, os.path.abspath(args.zkd))
-        run_parts({"takeover": check_takeover, "journal": check_journal, "install": check_install_script}, args.only, debian)
+        run_parts({"journal": check_journal, "install": check_install_script}, args.only, debian)
     return 0
 
 

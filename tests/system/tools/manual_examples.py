@@ -38,7 +38,6 @@ NOT_RUN = {
     "guarantees.md: Check them yourself": "takes more than 20 minutes; scripts/test-peers runs one minute of guarantees/check.py",
     "installation.md: Verify a download": "needs GitHub",
     "installation.md: Install on Debian or Ubuntu": "needs the package and systemd; see deployment/packages.py",
-    "installation.md: Take over from Debian's zookeeper package": "needs the package and systemd; see deployment/packages.py",
     "installation.md: Install the RPM": "needs dnf; deployment/packages.py installs the RPM with rpm",
     "installation.md: Install from the tarball": "deployment/packages.py runs it as it is written",
     "installation.md: Build the packages": "compiles for minutes; deployment/packages.py runs scripts/release",
@@ -337,19 +336,18 @@ def migration(record: Record, lab: Lab) -> None:
     desk = start_by_hand(record, lab, more="admin.enableServer=false\n", service="zookeeper")
     desk.sh("zkd cli create /app kept")
     reader = Reader(record, lab["zk1"])
-    reader.sh("mv /usr/local/bin/zkd .; mkdir conf")
-    shutil.copy(ROOT / "conf/zkd.service", reader.host.file("conf"))
-    reader.run("migration.md: 2. Install the service on every host")
-    reader.run("migration.md: 3. Check every host")
-    reader.sh("zkd migrate check --fix --config " + CONFIG)
+    shutil.copy(ROOT / "conf/zkd.service", reader.host.file("/etc/systemd/system"))
+    reader.run("migration.md: Migrate")
+    ready = reader.sh("zkd migrate check --fix")
 
     def has_compared(output: str) -> object:
         desk.sh("zkd cli set /app kept")
         return re.search(r"[1-9]\d* digests compared", output)
 
-    reader.run("migration.md: 1. Try zkd beside the ensemble", until=has_compared)
-    for heading in ("4. Replace the servers one at a time", "4. Replace the servers one at a time (2)", "Roll back to Apache ZooKeeper"):
-        reader.run("migration.md: " + heading)
+    reader.run("migration.md: Try zkd beside the ensemble", until=has_compared)
+    # Here Apache has no unit, so the commands end its process.
+    assert "Healthy" in reader.sh(ready.partition("\nnext:\n")[2].partition("to roll back:")[0] + "rm /run/zookeeper.pid")
+    reader.run("migration.md: Roll back to Apache ZooKeeper")
     reader.sh("systemctl stop zookeeper")
     reader.run("migration.md: Roll back to Apache ZooKeeper (2)")
     wait_until_serving(desk, "zk1")

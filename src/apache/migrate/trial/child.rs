@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
 use std::process::{self, Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
@@ -13,7 +12,8 @@ use anyhow::{Context, bail, ensure};
 
 use super::observer::ObserverOptions;
 use super::report::TrialProgress;
-use crate::apache::migrate::check::Takeover;
+use crate::apache::migrate::takeover::Takeover;
+use crate::jvm_options::TOOL_VARIABLE;
 use crate::server::hidden_settings;
 use crate::server::logging::is_audit_line;
 use crate::server::temporary::TemporaryServer;
@@ -33,7 +33,7 @@ pub(super) struct ObserverProcess {
 }
 
 impl ObserverProcess {
-    pub(super) fn start(config: &Path, takeover: &Takeover<'_>, options: &ObserverOptions) -> anyhow::Result<Self> {
+    pub(super) fn start(takeover: &Takeover<'_>, options: &ObserverOptions) -> anyhow::Result<Self> {
         let temporary = TemporaryServer::new()?;
         let ((output, stdout), (errors, stderr), (sender, progress)) = (io::pipe()?, io::pipe()?, mpsc::channel());
         thread::Builder::new().spawn(move || {
@@ -42,10 +42,10 @@ impl ObserverProcess {
         let log = thread::Builder::new().spawn(move || last_lines(errors))?;
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["migrate", "observe"]).args(options.words()).arg("--");
-        command.arg(config).arg(temporary.directory()).arg(process::id().to_string());
+        command.arg(&takeover.file).arg(temporary.directory()).arg(process::id().to_string());
         hidden_settings::add_to_environment(&mut command, &takeover.overrides());
         // The JAAS configuration may refer to any of Apache's properties.
-        command.env("JVMFLAGS", takeover.apache.options.join(" "));
+        command.env(TOOL_VARIABLE, takeover.apache.jvm.as_variable());
         // In this process group, Ctrl-Z would suspend it too.
         command.process_group(0).stdin(Stdio::null()).stdout(stdout).stderr(stderr);
         temporary.prepare()?;

@@ -18,7 +18,8 @@ use self::observer::ObserverOptions;
 pub(super) use self::observer::{ObserverArgs, observe};
 use self::report::{TreeState, TrialProgress, TrialReport};
 use super::CheckArgs;
-use super::check::Takeover;
+use super::takeover::Takeover;
+use crate::config::Config;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_error_line;
 use crate::terminal::safe_text::{Safe, SafeLines};
@@ -26,6 +27,7 @@ use crate::tools::values::seconds_or_duration;
 
 /// Each attempt to join may cost the leader a snapshot.
 const FAILED_JOINS_MAX: u64 = 3;
+const STANDALONE: &str = "a standalone server accepts no observers; try zkd on a copy of its data instead";
 const PRINT_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
@@ -46,12 +48,16 @@ pub(super) fn run(args: &TrialArgs) -> anyhow::Result<TrialReport> {
     // If memory runs out, the kernel must kill the trial and not the member beside it. The observer inherits this.
     let _only_linux_has_it = fs::write("/proc/self/oom_score_adj", "1000");
     let takeover = Takeover::find(&args.member)?;
+    let config = Config::valid_part(&takeover.file.to_string_lossy(), &takeover.text, &takeover.overrides());
+    ensure!(config.is_distributed() || config.dynamic_file.is_some(), STANDALONE);
     let check = takeover.report()?;
     for finding in check.problems.iter().chain(&check.warnings) {
         print_error_line(format!("check: {}", SafeLines(finding)));
     }
+    let has_apaches_settings =
+        takeover.knows_options() && takeover.keys_of_other_file().is_empty() && takeover.comparison.is_overridable();
     ensure!(
-        !args.observer.serves() || takeover.comparison.is_overridable() && takeover.knows_options(),
+        !args.observer.serves() || has_apaches_settings,
         "with --serve, the trial could admit clients that Apache refuses; solve the check's problems, and run it on the host of \
          a running member, or state all of that member's -D options with --set"
     );
@@ -60,7 +66,7 @@ pub(super) fn run(args: &TrialArgs) -> anyhow::Result<TrialReport> {
         "Joining as an observer, which never votes. The leader will send it one snapshot, and then every transaction.\n\
          Press Ctrl-C to end the trial and get the report.",
     );
-    let mut process = ObserverProcess::start(&args.member.config, &takeover, &args.observer)?;
+    let mut process = ObserverProcess::start(&takeover, &args.observer)?;
     let mut progress = TrialProgress::default();
     let failure = follow(args, &mut process, &interrupt, &mut progress).err().map(|error| format!("{error:#}"));
     let passed = failure.is_none() && progress.tree == TreeState::Verified;

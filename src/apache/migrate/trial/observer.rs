@@ -87,7 +87,7 @@ fn load(args: &ObserverArgs) -> anyhow::Result<Config> {
     // Any ID will do until the members are known.
     fs::write(args.directory.join("myid"), ID_MAX.to_string()).context("write to the temporary directory")?;
     let config = load_config(Some(&args.config), &overrides)?;
-    ensure!(config.is_distributed(), "a standalone server accepts no observers; try zkd on a copy of its data instead");
+    ensure!(config.is_distributed(), super::STANDALONE);
     Ok(config)
 }
 

@@ -149,6 +149,7 @@ impl fmt::Display for TrialReport {
         let (progress, mut check) = (&self.progress, self.check.clone());
         if self.failure.is_some() {
             check.next.clear();
+            check.back.clear();
         }
         writeln!(f, "\n{check}")?;
         list(f, "the observer's last warnings", &self.log)?;

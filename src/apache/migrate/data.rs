@@ -1,0 +1,181 @@
+//! Loads a server's data as zkd does at its start, without changing them.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use indicatif::HumanBytes;
+
+use super::apache_release::UnreadableZnodes;
+use super::cron_jobs;
+use super::report::{Data, MigrationReport};
+use crate::config::{Config, DataLimit, HIDDEN, MatchBy, NoteLevel, ServerRole, SharedSettings};
+use crate::database::auth::{AuthConfig, SavedSettings, SettingsInForce};
+use crate::database::pipeline::Database;
+use crate::database::storage::Dir;
+use crate::database::storage::disk::read_if_exists;
+use crate::database::storage::epochs::{EpochFile, open_epochs, read_epoch};
+use crate::database::storage::log_files::list_logs;
+use crate::database::storage::recovery::{DatabaseOrigin, recover};
+use crate::database::storage::snapshot_files::list_snapshots;
+use crate::database::tree::SettingsZnode;
+use crate::database::tree::TreeOptions;
+use crate::disk::{OpenError, ReadOnlyDisk};
+use crate::metrics::{SettingsTrust, Warning};
+use crate::replication::peer::DatabaseLoader;
+use crate::server::node::{ServerSettings, recovery_advice};
+use crate::wire::ids::SessionId;
+
+/// What other parts of the check need to know about the tree.
+#[derive(Default)]
+pub(super) struct TreeFindings {
+    pub(super) shared: SharedSettings,
+    pub(super) unreadable: UnreadableZnodes,
+}
+
+/// Checks the settings and the data. Logins are checked separately, so that a missing keytab hides nothing.
+pub(super) fn check_server(config: &Config, report: &mut MigrationReport) -> TreeFindings {
+    let mut without_logins = config.clone();
+    let sasl = &mut without_logins.sasl;
+    (sasl.logins, sasl.quorum.accepted, sasl.quorum.own) = (None, None, None);
+    let settings = match ServerSettings::from_config(&without_logins) {
+        Ok(settings) => settings,
+        Err(error) => {
+            report.problems.push(format!("{:#}", anyhow::Error::from(error)));
+            return TreeFindings::default();
+        }
+    };
+    report.server = Some(describe_server(config));
+    report.warnings.extend(cron_jobs::warnings(Path::new("/"), &[&config.data_dir, config.log_dir()]));
+    let is_set = |key: &str| config.written.effective().any(|(name, _)| name.starts_with(key));
+    let secrets =
+        config.secrets_to_match().into_keys().map(|key| (key, if is_set(key) { HIDDEN } else { "none" }.to_owned()));
+    report.same_everywhere =
+        secrets.chain(config.texts_to_match(|by| !matches!(by, MatchBy::Fingerprint(_)))).collect();
+    let notes = config.notes.iter().filter(|note| note.level == NoteLevel::Warning).map(|note| note.text.clone());
+    report.notes.extend(notes.filter(|text| !report.keys.ignored.contains(text)));
+    check_data(&settings, config, report)
+        .map_err(|problem| report.problems.push(format!("{problem:#}")))
+        .unwrap_or_default()
+}
+
+fn describe_server(config: &Config) -> String {
+    let (voters, observers) =
+        (config.members.count(ServerRole::Participant), config.members.count(ServerRole::Observer));
+    match config.my_id {
+        Some(me) if config.is_distributed() => {
+            format!("number {} of an ensemble of {voters} participants and {observers} observers", me.0)
+        }
+        Some(_) | None => "standalone".to_owned(),
+    }
+}
+
+fn check_data(
+    settings: &ServerSettings,
+    config: &Config,
+    report: &mut MigrationReport,
+) -> anyhow::Result<TreeFindings> {
+    let directories = settings.directories();
+    let disk = ReadOnlyDisk::open(&directories).map_err(|error| match error {
+        OpenError::Missing(dir) if dir.try_exists().is_err() => {
+            anyhow::anyhow!("this user cannot look into {}; check as root", dir.display())
+        }
+        OpenError::Missing(dir) => {
+            report.lacks_data = true;
+            anyhow::anyhow!(
+                "there is no directory {}, so a server with this file would start with an empty database; correct dataDir \
+                 and dataLogDir, or start zkd if there are no data yet",
+                dir.display()
+            )
+        }
+        error => error.into(),
+    })?;
+    let mut data = Data {
+        data_dir: settings.config.data_dir.display().to_string(),
+        data_log_dir: settings.config.log_dir().display().to_string(),
+        snapshots: list_snapshots(&disk)?.len(),
+        logs: list_logs(&disk)?.len(),
+        accepted_epoch: read_epoch(&disk, EpochFile::Accepted)?,
+        current_epoch: read_epoch(&disk, EpochFile::Current)?,
+        ..Data::default()
+    };
+    let tree = settings.tree_options(TreeOptions::default().hash_seed);
+    let mut loading = DatabaseLoader::new(tree, 0);
+    let recovered = recover(&disk, &settings.recovery, &mut loading)
+        .map_err(|error| anyhow::anyhow!("{error}; {}", recovery_advice(&error, settings)))?;
+    report.notes.extend(recovered.notes.iter().map(|note| format!("when zkd starts: {note}")));
+    (data.digests_compared, data.digests_wrong) = loading.digests();
+    let (database, _) = loading.finish(Arc::new(AuthConfig::default()));
+    data.loaded_snapshot = match &recovered.origin {
+        DatabaseOrigin::Snapshot(file, _) => Some(file.name.clone()),
+        DatabaseOrigin::New | DatabaseOrigin::Lost | DatabaseOrigin::TrustedLogs => None,
+    };
+    data.replayed_txns = recovered.replayed;
+    data.last_zxid = recovered.last_zxid.to_string();
+    data.znodes = database.tree().len() + 1;
+    data.data_bytes = database.tree().memory_bytes();
+    data.data_max_bytes = check_data_limit(data.data_bytes, settings, report);
+    data.ephemerals = database.tree().num_ephemerals();
+    data.sessions = database.sessions().len();
+    data.digest = settings.config.digest.then(|| format!("{:#x}", database.tree().digest()));
+    if data.digests_wrong > 0 {
+        let text = "the data are damaged: the tree differs from the stored digests; compare with the other servers, and let this one \
+                    resynchronize from them with an empty database";
+        report.problems.push(text.to_owned());
+    }
+    let shared = SharedSettings::parse(SettingsZnode::find(database.tree()).unwrap_or_default().data);
+    report.notes.extend(config.with_shared(&shared).0.shared_doubts());
+    check_shared_settings(config, &disk, &database, report);
+    let looks_like_ttl = |owner: u64| owner >> 56 == 0xff;
+    if !config.extended_types && database.tree().ephemeral_sessions().any(|session| looks_like_ttl(session.0 as u64)) {
+        let text = "the data contain TTL znodes, so the Apache server runs with extendedTypesEnabled=true; set it for zkd as well";
+        report.problems.push(text.to_owned());
+    }
+    // ZooKeeper 3.5.3 marked TTL znodes differently: they look like ephemeral znodes of a session from server 128.
+    let looks_like_old_ttl = |session: &SessionId| session.0 as u64 >> 56 == 0x80;
+    let is_gone = |session: &SessionId| !database.sessions().contains_key(session);
+    if database.tree().ephemeral_sessions().any(|session| looks_like_old_ttl(&session) && is_gone(&session)) {
+        let text = "the data contain ephemeral znodes without a session, and zkd would delete them; if the Apache server runs with \
+                    emulate353TTLNodes=true, they are TTL znodes of 3.5.3: set it for zkd as well";
+        report.problems.push(text.to_owned());
+    }
+    if settings.ensemble.is_some() {
+        open_epochs(&disk, recovered.last_zxid)?;
+    }
+    data.changes_at_start = disk.changes();
+    report.data = Some(data);
+    Ok(TreeFindings { shared, unreadable: UnreadableZnodes::of(database.tree()) })
+}
+
+/// Reports damaged shared settings as a starting server would find them.
+fn check_shared_settings(config: &Config, disk: &ReadOnlyDisk, database: &Database, report: &mut MigrationReport) {
+    let copy = read_if_exists(disk, Dir::Snapshots, SavedSettings::FILE).ok().flatten();
+    let in_force =
+        SettingsInForce::new(copy.and_then(|file| SavedSettings::parse(&file))).follow(config, database.tree());
+    let Some(in_force) = in_force.filter(|_| config.sharing.is_enabled) else { return };
+    let trust = in_force.health(config).trust;
+    let findings = match trust {
+        SettingsTrust::Intact => return,
+        SettingsTrust::LastIntact | SettingsTrust::Salvaged => &mut report.notes,
+        SettingsTrust::Lost => &mut report.problems,
+    };
+    findings.push(format!("when zkd starts, it {}", Warning::DamagedSettings { trust }.text(|_| true)));
+}
+
+/// Compares the size of the tree with the data limit, and returns that.
+fn check_data_limit(bytes: u64, settings: &ServerSettings, report: &mut MigrationReport) -> Option<u64> {
+    let limit = Some(settings.budget.data.for_tree(bytes)).filter(|limit| *limit != u64::MAX)?;
+    let [size, max, memory] = [bytes, limit, settings.budget.total].map(HumanBytes);
+    let source = settings.memory_source;
+    let facts = format!("the data take {size}, and the data limit is {max} with {memory} of memory (set by {source})");
+    let advice = "give the server more memory, or raise dataMaxBytes";
+    if bytes >= limit {
+        report.problems.push(format!("{facts}, so zkd would refuse writes that add data; {advice}"));
+    } else if DataLimit::is_close(bytes, limit) {
+        report.notes.push(format!("{facts}, so zkd may soon refuse writes that add data; {advice}"));
+    } else if settings.config.memory.memory_bytes_max.is_none() {
+        report
+            .notes
+            .push(format!("{facts}; if the server gets less than this command, check with --set memoryMaxBytes=SIZE"));
+    }
+    Some(limit)
+}

@@ -1,0 +1,213 @@
+//! Compares zkd's systemd service with how Apache runs, and finds the directives that the service lacks.
+
+use std::collections::BTreeSet;
+
+use super::access::UsedPath;
+use super::accounts::{Account, group_id, group_name, user_name};
+use super::report::MigrationReport;
+use super::takeover::{Subject, Takeover};
+use super::units::{ServiceUnit, unit_word};
+use super::zkd_launch::started_file;
+use crate::config::Config;
+
+/// Directives that keep clients out, which zkd's service must not lack.
+const NETWORK_FILTERS: [&str; 2] = ["IPAddressAllow", "IPAddressDeny"];
+/// Directives that give a service other files than the check sees.
+const OTHER_ROOTS: [&str; 3] = ["RootDirectory", "RootImage", "TemporaryFileSystem"];
+/// Directives with which a unit starts another one.
+const DEPENDENCIES: [&str; 4] = ["Requires", "Wants", "BindsTo", "PartOf"];
+
+/// What is wrong with zkd's service, and the lines of a drop-in that correct it.
+#[derive(Default)]
+struct Findings {
+    problems: Vec<String>,
+    lines: Vec<String>,
+}
+
+impl Findings {
+    fn add(&mut self, problem: String, lines: impl IntoIterator<Item = String>) {
+        self.problems.push(problem);
+        for line in lines {
+            if !self.lines.contains(&line) {
+                self.lines.push(line);
+            }
+        }
+    }
+}
+
+impl Takeover<'_> {
+    /// Reports the problems of zkd's service. Returns the lines of the drop-in that solves them.
+    pub(super) fn check_service(&self, config: &Config, report: &mut MigrationReport) -> Vec<String> {
+        if self.subject == Subject::RunningZkd {
+            return Vec::new();
+        }
+        self.warn_of_other_starters(report);
+        let used = UsedPath::all(config, &self.file);
+        let mut findings = Findings::default();
+        self.check_network_filters(&mut findings);
+        if let Some(unit) = &self.zkd.unit {
+            self.check_command(unit, &mut findings);
+            self.check_user(unit, &used, &mut findings);
+            check_sandbox(unit, &used, &mut findings);
+        } else {
+            let mut with_shipped_unit = Findings::default();
+            let shipped = ServiceUnit::parse("zkd.service", include_str!("../../../conf/zkd.service"));
+            check_sandbox(&shipped, &used, &mut with_shipped_unit);
+            let text = "no systemd service starts zkd with this file; if you install one, check again";
+            match with_shipped_unit.lines.as_slice() {
+                [] if self.subject != Subject::Apache => report.notes.push(text.to_owned()),
+                [] => report.warnings.push(text.to_owned()),
+                lines => report.warnings.push(format!("{text}: zkd's unit would need {}", lines.join(" and "))),
+            }
+        }
+        report.problems.extend(findings.problems);
+        findings.lines
+    }
+
+    /// Apache does not lock its data, so nothing may start it beside zkd.
+    fn warn_of_other_starters(&self, report: &mut MigrationReport) {
+        if self.subject != Subject::Apache {
+            return;
+        }
+        let Some(apaches) = &self.apache.unit else {
+            if let Some(server) = self.apache.running() {
+                let starter = server.process.service().unwrap_or_else(|| "a supervisor or a boot script".to_owned());
+                report.warnings.push(format!(
+                    "Apache has no systemd service of its own; see that {starter} does not start it again"
+                ));
+            }
+            return;
+        };
+        for unit in &self.units {
+            if let Some(key) = DEPENDENCIES.iter().find(|key| unit.list(key).contains(apaches)) {
+                report.warnings.push(format!(
+                    "{} has {key}={apaches}, so it may stop with Apache and start Apache again; name zkd's service there instead",
+                    unit.name
+                ));
+            }
+        }
+    }
+
+    fn check_network_filters(&self, findings: &mut Findings) {
+        let Some(apaches) = self.units.iter().find(|unit| Some(&unit.name) == self.apache.unit.as_ref()) else {
+            return;
+        };
+        let is_kept = self.zkd.unit.as_ref().is_some_and(|own| !own.list("IPAddressDeny").is_empty());
+        if self.subject == Subject::Apache && !apaches.list("IPAddressDeny").is_empty() && !is_kept {
+            let problem =
+                format!("{} keeps addresses out with IPAddressDeny, and no service of zkd does", apaches.name);
+            findings.add(problem, NETWORK_FILTERS.map(|key| format!("{key}={}", apaches.list(key).join(" "))));
+        }
+    }
+
+    fn check_command(&self, unit: &ServiceUnit, findings: &mut Findings) {
+        if !self.zkd.starts_other_file {
+            return;
+        }
+        let name = &unit.name;
+        if self.processes.iter().any(|process| process.service().as_ref() == Some(name)) {
+            let problem = format!(
+                "{name} is running with another file; stop it if nobody uses it, or give this server a service of its own"
+            );
+            findings.add(problem, []);
+            return;
+        }
+        let command = unit.command();
+        let (problem, program) = match started_file(&command) {
+            Some(file) if command.program().starts_with("zkd") => {
+                (format!("{name} would start zkd with another file, {file}"), command.words[0].clone().into())
+            }
+            Some(_) | None => (
+                format!("the check cannot see that {name} starts zkd with this file"),
+                std::env::current_exe().unwrap_or_else(|_| "zkd".into()),
+            ),
+        };
+        let [program, file] = [program, self.absolute_file()].map(|path| unit_word(&path.to_string_lossy()));
+        findings.add(problem, ["ExecStart=".to_owned(), format!("ExecStart={program} --config {file}")]);
+    }
+
+    /// zkd should have Apache's user: that can use all files now, and can read zkd's files after a rollback.
+    fn check_user(&self, unit: &ServiceUnit, used: &BTreeSet<UsedPath>, findings: &mut Findings) {
+        let name = &unit.name;
+        let own = account_of(unit);
+        let apaches = self.apaches_account();
+        let first_problem = match &own {
+            _ if unit.is_on("DynamicUser") => {
+                Some(format!("{name} has DynamicUser, so it may not use the existing files"))
+            }
+            None => {
+                Some(format!("{name} runs as {}, who is not in /etc/passwd", unit.value("User").unwrap_or_default()))
+            }
+            Some(own) => permission_problem(unit, own, used).or_else(|| {
+                let apaches = apaches.as_ref().filter(|_| self.apache.running().is_some())?;
+                let differs = own.user != apaches.user && !own.is_root() && !apaches.is_root();
+                differs.then(|| {
+                    format!("{name} runs as {}, and Apache as {}", user_name(own.user), user_name(apaches.user))
+                })
+            }),
+        };
+        let Some(problem) = first_problem else { return };
+        let Some(apaches) = apaches else { return findings.add(problem, []) };
+        let mut lines =
+            vec![format!("User={}", user_name(apaches.user)), format!("Group={}", group_name(apaches.group))];
+        if unit.is_on("DynamicUser") {
+            lines.push("DynamicUser=no".to_owned());
+        }
+        let added: Vec<_> =
+            apaches.groups.iter().filter(|group| **group != apaches.group).map(|id| group_name(*id)).collect();
+        if !added.is_empty() {
+            lines.push(format!("SupplementaryGroups={}", added.join(" ")));
+        }
+        match permission_problem(unit, &apaches, used) {
+            None => findings.add(problem, lines),
+            Some(_) if apaches.is_root() => {
+                lines.push("CapabilityBoundingSet=CAP_DAC_OVERRIDE".to_owned());
+                findings.add(problem, lines);
+            }
+            Some(_) => findings.add(format!("{problem}; give that user access"), []),
+        }
+    }
+}
+
+/// `None` if the user is unknown.
+fn account_of(unit: &ServiceUnit) -> Option<Account> {
+    let mut account = unit.value("User").map_or(Some(Account::ROOT), Account::find)?;
+    if let Some(group) = unit.value("Group").and_then(group_id) {
+        account.group = group;
+    }
+    account.groups.extend(unit.list("SupplementaryGroups").iter().filter_map(|name| group_id(name)));
+    Some(account)
+}
+
+fn permission_problem(unit: &ServiceUnit, account: &Account, used: &BTreeSet<UsedPath>) -> Option<String> {
+    let capabilities = unit.list("CapabilityBoundingSet");
+    let overrides_modes = capabilities.is_empty() || capabilities.iter().any(|name| name == "CAP_DAC_OVERRIDE");
+    if account.is_root() && overrides_modes {
+        return None;
+    }
+    used.iter().find_map(|used| {
+        let path = used.forbidden_for(account)?;
+        Some(format!(
+            "{} runs as {}, who may not {} {}",
+            unit.name,
+            user_name(account.user),
+            used.verb(),
+            path.display()
+        ))
+    })
+}
+
+fn check_sandbox(unit: &ServiceUnit, used: &BTreeSet<UsedPath>, findings: &mut Findings) {
+    for key in OTHER_ROOTS.iter().filter(|key| unit.value(key).is_some()) {
+        findings.add(format!("{} has {key}, so the check cannot see its files", unit.name), [format!("{key}=")]);
+    }
+    for used in used {
+        let lines = used.sandbox_override(unit);
+        if !lines.is_empty() {
+            findings.add(
+                format!("in its sandbox, the service {} may not {} {}", unit.name, used.verb(), used.path.display()),
+                lines,
+            );
+        }
+    }
+}

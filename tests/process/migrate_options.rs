@@ -1,0 +1,295 @@
+//! `zkd migrate check` beside a process that looks like Apache's: what it takes for Apache's options, and what `--fix` writes.
+//!
+//! tests/system/deployment/takeover.py has real servers and services.
+
+use std::fs;
+use std::io::Read;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+
+use tempfile::TempDir;
+use zkd::apache::migrate::{CheckArgs, MigrationReport, check, fix};
+use zkd::config::{Config, Key, SettingEffect, SettingOrigin};
+
+use crate::migrate::sample;
+use crate::support::Server;
+
+const LOGIN: &str = "-Dzookeeper.enforce.auth.schemes=digest";
+
+/// A directory with Apache's data and a zoo.cfg, and perhaps a process with Apache's command line.
+struct Host {
+    root: TempDir,
+    apache: Option<Child>,
+}
+
+impl Host {
+    fn new(lines: &str) -> Self {
+        let host = Self { root: sample("393-standalone"), apache: None };
+        host.write("zoo.cfg", &format!("dataDir={}\nclientPort=2181\n{lines}", host.path("data").display()));
+        host
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).expect("written");
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).expect("there")
+    }
+
+    fn set_mode(&self, mode: u32) {
+        fs::set_permissions(self.path("zoo.cfg"), fs::Permissions::from_mode(mode)).expect("its owner");
+    }
+
+    fn start(&mut self, options: &[&str], variables: &[(&str, &str)]) {
+        self.stop();
+        let mut command = Command::new("sh");
+        command.arg0("java").args(["-c", "echo; read line", "script"]).args(options);
+        command.args(["org.apache.zookeeper.server.quorum.QuorumPeerMain", "zoo.cfg"]).current_dir(&self.root);
+        command.env_clear().envs(variables.iter().copied());
+        let mut apache = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("started");
+        apache.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("it runs");
+        self.apache = Some(apache);
+    }
+
+    fn stop(&mut self) {
+        if let Some(mut apache) = self.apache.take() {
+            apache.wait().expect("it ends with its input");
+        }
+    }
+
+    fn args(&self, file: &str) -> CheckArgs {
+        CheckArgs { config: Some(self.path(file)), ..CheckArgs::default() }
+    }
+
+    fn check(&self) -> MigrationReport {
+        check(&self.args("zoo.cfg")).expect("a report")
+    }
+
+    fn fix(&self) -> MigrationReport {
+        fix(&self.args("zoo.cfg")).expect("writable")
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+#[track_caller]
+fn assert_problem(report: &MigrationReport, text: &str) {
+    assert!(!report.ready && report.problems.iter().any(|problem| problem.contains(text)), "{report}");
+}
+
+#[test]
+fn options_for_the_jvm_alone_are_ready_in_a_short_report() {
+    let mut host = Host::new("");
+    host.write("logback.xml", "");
+    host.start(&["-Xmx4g", "-XX:+UseG1GC", "-Dzookeeper.log.dir=/var/log"], &[]);
+    let report = host.check();
+    let notes = report.notes.concat();
+    assert!(report.ready && notes.contains("-Xmx4g -XX:+UseG1GC: ") && notes.contains("logback.xml"), "{report:?}");
+    assert!(!report.to_string().contains("keys:"), "{report}");
+    let verbose = check(&CheckArgs { verbose: true, ..host.args("zoo.cfg") }).expect("a report");
+    assert!(verbose.to_string().contains("\nkeys: 2 understood"), "{verbose}");
+}
+
+#[test]
+fn the_options_are_those_of_the_process_and_not_of_the_files_beside_it() {
+    let mut host = Host::new("");
+    host.write("java.env", "JVMFLAGS=-Dzookeeper.skipACL=yes");
+    host.write("jvm.options", "-Dzookeeper.snapCount=5000   # for repairs: -Dzookeeper.skipACL=yes");
+    let variables = [("JAVA_TOOL_OPTIONS", "\"-Djute.maxbuffer=5000\"")];
+    host.start(&["-javaagent:exporter.jar", "-Dzookeeper.superUser=a b", "@jvm.options"], &variables);
+    let report = host.check();
+    assert_eq!(report.lines_to_add, ["jute.maxbuffer=5000", "zookeeper.snapCount=5000", "zookeeper.superUser=a b"]);
+    let warnings = report.warnings.concat();
+    assert!(warnings.contains("-Dzookeeper.skipACL") && warnings.contains("-javaagent:exporter.jar: "), "{report}");
+}
+
+#[test]
+fn options_that_the_check_has_not_seen_are_a_problem_until_they_are_stated() {
+    let mut host = Host::new("");
+    host.write("java.env", &format!("JVMFLAGS={LOGIN}\ntouch {}", host.path("executed").display()));
+    let with = |host: &Host, key: &str, value: &str| {
+        let overrides = vec![(key.to_owned(), value.to_owned())];
+        check(&CheckArgs { overrides, ..host.args("zoo.cfg") }).expect("a report")
+    };
+    assert_problem(&host.check(), "its options are unknown");
+    assert!(host.fix().fixed.is_empty(), "a file beside zoo.cfg may be a leftover");
+    assert_problem(&with(&host, "memoryMaxBytes", "1GiB"), "its options are unknown");
+    assert!(with(&host, "enforce.auth.schemes", "digest").ready);
+
+    host.start(&["@deleted.options"], &[]);
+    assert_problem(&host.check(), "cannot read the JVM options in deleted.options");
+    assert!(with(&host, "enforce.auth.schemes", "digest").ready);
+    assert!(!host.path("executed").exists());
+}
+
+#[test]
+fn another_file_for_the_same_data_is_ready_only_if_it_is_a_copy() {
+    let mut host = Host::new("maxClientCnxns=7\n");
+    host.write("copy.cfg", &format!("# A copy\n{}", host.read("zoo.cfg")));
+    host.write("stock.cfg", &host.read("zoo.cfg").replace("maxClientCnxns=7", ""));
+    host.start(&[LOGIN], &[]);
+    assert!(fix(&host.args("copy.cfg")).expect("writable").ready);
+    let stock = fix(&host.args("stock.cfg")).expect("a report");
+    assert_problem(&stock, "has other values for maxClientCnxns");
+    assert!(stock.fixed.is_empty() && stock.next[0].ends_with(&host.path("zoo.cfg").display().to_string()), "{stock}");
+}
+
+#[test]
+fn data_are_zkds_own_only_until_apache_has_written_to_them() {
+    let mut server = Server::standalone("");
+    let args = CheckArgs { config: Some(server.config_file()), ..CheckArgs::default() };
+    server.connect().create("/a", "").expect("created");
+    let running = check(&args).expect("a report");
+    assert!(running.ready && running.next.concat().contains("zkd already runs"), "{running}");
+    server.kill();
+    assert!(check(&args).expect("a report").ready);
+    // Apache begins a new log when it has started.
+    let database = server.data_dir().join("version-2");
+    fs::copy(database.join("log.1"), database.join("log.100")).expect("copied");
+    assert_problem(&check(&args).expect("a report"), "its options are unknown");
+}
+
+#[test]
+fn another_programs_lock_on_the_data_is_no_sign_of_zkd() {
+    let mut host = Host::new("");
+    host.start(&[LOGIN], &[]);
+    let lock = fs::File::open(host.path("data/version-2")).expect("opened");
+    lock.lock().expect("locked");
+    assert_problem(&host.check(), "Apache runs with enforce.auth.schemes=digest");
+    host.stop();
+    assert_problem(&host.check(), "its options are unknown");
+}
+
+#[test]
+fn an_option_that_only_zkd_applies_is_a_difference() {
+    let mut host = Host::new("");
+    host.start(&["-Dzookeeper.maxClientCnxns=1"], &[]);
+    assert_problem(&host.check(), "Apache ignores its option for maxClientCnxns");
+    assert!(host.fix().ready && host.read("zoo.cfg").ends_with("\nzookeeper.maxClientCnxns=60\n"));
+}
+
+#[test]
+fn a_fix_follows_a_later_change_of_an_option_and_changes_nothing_twice() {
+    let mut host = Host::new("zookeeper.skipACL=yes\n");
+    host.start(&["-Dzookeeper.superUser=ann"], &[]);
+    assert_problem(&host.check(), "Apache ignores the line of zookeeper.skipACL");
+    let before = host.read("zoo.cfg");
+    assert!(host.fix().ready && host.fix().fixed.is_empty());
+    assert_eq!(host.read("zoo.cfg.before-zkd"), before);
+
+    host.start(&["-Dzookeeper.superUser=bob"], &[]);
+    assert_problem(&host.check(), "Apache runs with superUser=bob");
+    assert!(host.fix().ready && host.path("zoo.cfg.before-zkd.2").is_file());
+    let text = host.read("zoo.cfg");
+    let settings: Vec<_> = text.lines().skip(2).filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+    assert_eq!(settings, ["zookeeper.superUser=bob"]);
+}
+
+#[test]
+fn a_fix_writes_a_password_only_into_a_private_file_and_never_prints_it() {
+    let mut host = Host::new("");
+    host.set_mode(0o644);
+    host.start(&[LOGIN], &[("JAVA_TOOL_OPTIONS", "-Dzookeeper.ssl.keyStore.password=hush")]);
+    let public = host.fix();
+    assert_problem(&public, "other users can read the file");
+    assert!(!host.read("zoo.cfg").contains("hush") && host.read("zoo.cfg").contains("enforce.auth.schemes"));
+    assert!(public.next.concat().contains("chmod 600"), "{public}");
+
+    host.set_mode(0o600);
+    let private = host.fix();
+    assert!(private.ready && host.read("zoo.cfg").ends_with("\nzookeeper.ssl.keyStore.password=hush\n"), "{private}");
+    assert!(!format!("{public:?} {private:?}").contains("hush"));
+}
+
+/// For each key, one of these is valid and not its default.
+const VALUES: [&str; 24] = [
+    "true",
+    "false",
+    "yes",
+    "no",
+    "1777",
+    "0.5",
+    "gz",
+    "SHA-256",
+    "want",
+    "TLSv1.2",
+    "JKS",
+    "/path",
+    "/commands2",
+    "host",
+    "mntr",
+    "CN=admin",
+    "super:D/InIHSb7yEEbrWz8b9l71RjZJU=",
+    "TLS_AES_128_GCM_SHA256",
+    "RULE:[1:$1]",
+    "77",
+    "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+    "org.apache.zookeeper.audit.Slf4jAuditLogger",
+    "digest",
+    "x509",
+];
+
+/// The value that the key has with this text in zoo.cfg, and where that value is from.
+fn value_in(text: &str, name: &str) -> Option<(String, SettingOrigin)> {
+    Config::valid_part("zoo.cfg", text, &[]).value(name)
+}
+
+/// A value that takes effect for this key, and is not its default.
+fn changed_value(name: &str) -> Option<&'static str> {
+    let default = value_in("", name).map(|(value, _)| value);
+    VALUES.into_iter().find(|value| {
+        let line = format!("{name}={value}");
+        let Some((new, SettingOrigin::File)) = value_in(&line, name) else { return false };
+        let (_, effect) = &Config::setting_effects("zoo.cfg", &line).expect("a line")[0];
+        *effect == SettingEffect::Full && Some(new) != default
+    })
+}
+
+/// Each check reads all processes and services of the host, so one check has to cover all properties.
+#[test]
+fn every_system_property_makes_the_check_fail_until_the_file_is_fixed() {
+    let mut options = Vec::new();
+    let mut settings = Vec::new();
+    for key in Key::all() {
+        let Some(property) = key.property() else { continue };
+        let name = key.name().replace(".N", ".1");
+        let Some(value) = changed_value(&name) else {
+            let ignored =
+                ["authProvider", "allowReverseDnsLookup", "supplier.class", "sslProvider", "canonicalizeHostNames"];
+            assert!(ignored.iter().any(|end| name.ends_with(end)), "none of VALUES has an effect on {name}");
+            continue;
+        };
+        options.push(format!("-D{}={value}", property.replace(".N", ".1")));
+        settings.push((name, value));
+    }
+    let mut host = Host::new("");
+    host.set_mode(0o600);
+    host.start(&options.iter().map(String::as_str).collect::<Vec<_>>(), &[]);
+
+    let report = host.check();
+    assert_eq!(report.lines_to_add.len(), settings.len(), "{report}");
+    for line in &report.lines_to_add {
+        assert_problem(&report, &format!("Apache runs with {},", line.trim_start_matches("zookeeper.")));
+    }
+
+    let fixed = host.fix();
+    assert!(fixed.lines_to_add.is_empty() && !fixed.problems.concat().contains("Apache runs with"), "{fixed}");
+    let after = Config::valid_part("zoo.cfg", &host.read("zoo.cfg"), &[]);
+    for (name, value) in settings {
+        // A relative path has become absolute.
+        let found =
+            after.value(&name).map(|(value, origin)| (value.replace(&host.path("").display().to_string(), ""), origin));
+        assert_eq!(found, value_in(&format!("{name}={value}"), &name), "{name}");
+    }
+}

@@ -1,0 +1,196 @@
+"""Do the commands that `zkd migrate check` prints migrate a host, and roll it back?
+
+    tests/system/run deployment/takeover.py --zkd target/release/zkd [--only PART] [--tarball DIR] [--kafka DIR]
+
+In a Debian that boots for this test, Apache runs in three usual ways, and demands a login through -D options:
+
+    debian   Debian's package and its service
+    tarball  zkServer.sh, started by hand as root
+    kafka    Kafka's script in a home directory, with a unit of its own
+
+Debian's zkServer.sh and a short stand-in for Kafka's scripts are used, unless --tarball and --kafka name unpacked releases,
+whose `bin` is used then. Needs root.
+"""
+import os
+import re
+import shutil
+import sys
+from pathlib import Path
+
+from support.booted_debian import CACHE, BootedDebian, in_own_mounts
+from support.program import argument_parser, run_parts
+from support.releases import ROOT
+from support.servers import QUICK_START, Apache39
+from support.waiting import wait_until
+from tools.zkserver_script import DEBIAN_SCRIPTS, ZK_ENV
+
+CHECK = "zkd migrate check"
+LOGIN = "-Dzookeeper.enforce.auth.enabled=true -Dzookeeper.enforce.auth.schemes=digest"
+SUPERUSER = "-Dzookeeper.DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU="
+QUICK = " ".join(QUICK_START)
+# The verdict, the server, the commands for both directions, and a few warnings.
+LINES_MAX = 14
+
+KAFKAS_SCRIPT = """#!/bin/sh
+exec java $KAFKA_OPTS -cp "$(dirname "$0")/../libs/*" org.apache.zookeeper.server.quorum.QuorumPeerMain "$1"
+"""
+
+
+class Host:
+    def __init__(self, debian: BootedDebian, zkd: str) -> None:
+        self.debian = debian
+        shutil.copy(zkd, debian.path("/usr/bin/zkd"))
+        debian.run("id zookeeper || useradd --system zookeeper")
+
+    def write(self, name: str, text: str) -> None:
+        Path(self.debian.path(name)).parent.mkdir(parents=True, exist_ok=True)
+        self.debian.write(name, text)
+
+    def add_jars(self, directory: str) -> None:
+        shutil.copytree(os.path.dirname(Apache39.class_path()), self.debian.path(directory))
+
+    def install_service(self) -> None:
+        """As zkd's packages do: with a default zoo.cfg, unless there is one."""
+        self.write("/etc/systemd/system/zkd.service", (ROOT / "conf/zkd.service").read_text().replace("/usr/local/bin/", "/usr/bin/"))
+        if not self.debian.run("ls /etc/zookeeper/conf/zoo.cfg 2>/dev/null", check=False):
+            self.write("/etc/zookeeper/conf/zoo.cfg", "dataDir=/var/lib/zookeeper\nclientPort=2181\n")
+        self.debian.run("systemctl daemon-reload")
+
+    def check(self, options: str = "") -> tuple[bool, str]:
+        report, _, status = self.debian.run("%s %s; echo status $?" % (CHECK, options)).rpartition("status ")
+        return status == "0", report
+
+    def follow(self, report: str, section: str) -> None:
+        """Runs the lines below a heading of the report."""
+        [lines] = re.findall(r"(?m)^%s:\n((?:  .*\n)+)" % section, report)
+        self.debian.run("set -e\ncd /root\n" + lines)
+
+    def cli(self, *commands: str) -> str:
+        return self.debian.run("printf '%%s\\n' %s | timeout 20 zkd cli" % " ".join("'%s'" % text for text in commands), check=False)
+
+    def expect_server(self, program: str, znodes: list[str]) -> None:
+        """The program serves, has the earlier znodes, creates the last one, and refuses clients without a login."""
+        wait_until(lambda: "Mode: standalone" in self.debian.run("zkd status --server localhost:2181", check=False), "%s should serve" % program)
+        listener = self.debian.run("ss -Hltnp sport = :2181")
+        assert '"%s"' % program in listener, listener
+        self.cli("create /anonymous")
+        said = self.cli("addauth digest ann:secret", "create /" + znodes[-1], "ls /")
+        assert "[%s]" % ", ".join(sorted([*znodes, "zookeeper"])) in said, "%s: %s" % (program, said)
+
+    def migrate_and_roll_back(self) -> None:
+        self.expect_server("java", ["a"])
+        is_ready, report = self.check()
+        assert not is_ready and "enforce.auth.enabled" in report, report
+        self.follow(report, "next")
+        is_ready, report = self.check()
+        assert is_ready and len(report.splitlines()) <= LINES_MAX and "has changed since" not in report, report
+        self.follow(report, "next")
+        self.expect_server("zkd", ["a", "b"])
+        is_ready, afterwards = self.check()
+        assert is_ready and "zkd already runs" in afterwards, afterwards
+        self.follow(report, "to roll back")
+        self.expect_server("java", ["a", "b", "c"])
+
+    def expect_ready(self, title: str) -> str:
+        is_ready, report = self.check()
+        assert is_ready, "%s should be ready:\n%s" % (title, report)
+        return report
+
+    def expect_unchanged_server_ready(self) -> str:
+        wait_until(lambda: "[zookeeper]" in self.cli("ls /"), "Apache should serve")
+        return self.expect_ready("the unchanged server")
+
+
+def check_debian(options) -> str:
+    with BootedDebian() as debian:
+        host = Host(debian, options.zkd)
+        packages = Path(CACHE, "debian-zookeeper").iterdir()
+        debian.run("dpkg --install %s" % " ".join(debian.copy(package) for package in sorted(packages)))
+        host.install_service()
+        assert "Apache 3.8.0" in host.expect_unchanged_server_ready()
+        debian.run("systemctl stop zookeeper")
+        assert "Apache 3.8.0" in host.expect_ready("the stopped package")
+
+        debian.write("/etc/default/zookeeper", 'JAVA_OPTS="$(touch /executed) %s"\n' % LOGIN)
+        is_ready, report = host.check()
+        assert not is_ready and "options are unknown" in report and not os.path.exists(debian.path("/executed")), report
+        debian.write("/etc/default/zookeeper", 'JAVA_OPTS="%s %s"\n' % (QUICK, LOGIN))
+        is_ready, report = host.check()
+        assert not is_ready and "enforce.auth.enabled" in report, report
+        debian.run("systemctl start zookeeper")
+        host.migrate_and_roll_back()
+    return "debian: the package is ready as it comes, and keeps a login requirement in both directions"
+
+
+def check_tarball(options) -> str:
+    with BootedDebian() as debian:
+        host = Host(debian, options.zkd)
+        host.add_jars("/opt/zk/lib")
+        shutil.copytree(os.path.join(options.tarball, "bin") if options.tarball else DEBIAN_SCRIPTS, debian.path("/opt/zk/bin"))
+        if not options.tarball:
+            os.remove(debian.path("/opt/zk/bin/zkEnv.sh"))
+            host.write("/opt/zk/bin/zkEnv.sh", ZK_ENV.replace("$JAVA_HOME/bin/java", "java"))
+        host.write("/opt/zk/conf/zoo.cfg", "dataDir=/usr/local/zk data\nclientPort=2181\nadmin.enableServer=false\n")
+        host.write("/opt/zk/conf/java.env", 'JVMFLAGS="%s"\n' % QUICK)
+        debian.run("dpkg --purge zookeeper; id zookeeper || useradd --system zookeeper; mkdir '/usr/local/zk data'; /opt/zk/bin/zkServer.sh start")
+        host.expect_unchanged_server_ready()
+
+        host.write("/opt/zk/conf/java.env", 'if true; then JVMFLAGS="%s %s %s"; fi\n' % (QUICK, LOGIN, SUPERUSER))
+        debian.run("pid=$(cat '/usr/local/zk data/zookeeper_server.pid'); kill $pid; tail --pid=$pid -s 0.1 -f /dev/null")
+        is_ready, report = host.check("--config /opt/zk/conf/zoo.cfg")
+        assert not is_ready and "options are unknown" in report, report
+        debian.run("/opt/zk/bin/zkServer.sh start")
+        host.install_service()
+        host.migrate_and_roll_back()
+        assert debian.run("stat --format %a /opt/zk/conf/zoo.cfg") == "600", "the file has the superuser's digest"
+    return "tarball: a server that root has started by hand is ready, and keeps a login requirement in both directions"
+
+
+def check_kafka(options) -> str:
+    with BootedDebian() as debian:
+        host = Host(debian, options.zkd)
+        home = "/home/kafka/kafka"
+        host.add_jars(home + "/libs")
+        if options.kafka:
+            shutil.copytree(os.path.join(options.kafka, "bin"), debian.path(home + "/bin"))
+        else:
+            host.write(home + "/bin/zookeeper-server-start.sh", KAFKAS_SCRIPT)
+        host.write(home + "/config/zookeeper.properties", "dataDir=/home/kafka/data\nclientPort=2181\nadmin.enableServer=false\n")
+        unit = f"""[Service]
+            User=kafka
+            EnvironmentFile=/etc/default/coordinator
+            IPAddressDeny=192.0.2.0/24
+            ExecStart={home}/bin/zookeeper-server-start.sh {home}/config/zookeeper.properties
+            [Install]
+            WantedBy=multi-user.target
+            """
+        host.write("/etc/systemd/system/coordinator.service", unit.replace("IPAddressDeny", "#"))
+        host.write("/etc/systemd/system/kafka.service", "[Unit]\nRequires=coordinator.service\n[Service]\nExecStart=/bin/true\n")
+        host.write("/etc/default/coordinator", "KAFKA_OPTS=%s\n" % QUICK)
+        debian.run(f"""set -e; useradd kafka; chown -R kafka: /home/kafka; chmod 700 /home/kafka; chmod +x {home}/bin/*
+            systemctl enable --now coordinator""")
+        assert "kafka.service has Requires=coordinator.service" in host.expect_unchanged_server_ready()
+        is_ready, report = host.check("--config /etc/zookeeper/conf/zoo.cfg")
+        assert not is_ready and "runs with %s/config/zookeeper.properties" % home in report, report
+
+        host.write("/etc/systemd/system/coordinator.service", unit)
+        host.write("/etc/default/coordinator", "KAFKA_OPTS=%s %s\n" % (QUICK, LOGIN))
+        host.install_service()
+        debian.run("systemctl restart coordinator")
+        host.migrate_and_roll_back()
+        assert debian.run("systemctl show --value --property IPAddressDeny zkd") == "192.0.2.0/24"
+    return "kafka: a server with its own unit and user is ready, and keeps a login requirement in both directions"
+
+
+def main() -> int:
+    parser = argument_parser(__doc__, with_parts=True)
+    parser.add_argument("--tarball", metavar="DIR", help="an unpacked release of Apache ZooKeeper")
+    parser.add_argument("--kafka", metavar="DIR", help="an unpacked release of Kafka 3")
+    options = parser.parse_args()
+    in_own_mounts()
+    run_parts({"debian": check_debian, "tarball": check_tarball, "kafka": check_kafka}, options.only, options)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
