@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::Context;
 use clap::{Args, CommandFactory};
 
 use crate::config::{Config, NoteLevel, key_value};
@@ -11,7 +12,7 @@ use crate::server::logging::{self, LoggingArgs};
 use crate::server::process::{self, ProcessKind};
 use crate::server::reload::ConfigSource;
 use crate::server::temporary::TemporaryServer;
-use crate::terminal::exit_code;
+use crate::terminal::{exit_code, orphans};
 
 #[derive(Debug, Args)]
 pub(super) struct ServeArgs {
@@ -51,6 +52,7 @@ pub(super) fn run(args: &ServeArgs) -> ExitCode {
     };
     process::run(&kind, || {
         logging::start(&args.log);
+        orphans::reap_if_first_process().context("start a thread to reap orphans")?;
         configure(args, &kind)
     })
 }

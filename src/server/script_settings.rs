@@ -13,6 +13,7 @@ use std::process::{Command, Stdio};
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
+use crate::terminal::orphans::with_own_children;
 use crate::terminal::print_text;
 
 /// The environment variable of the server that holds a [`ScriptCall`].
@@ -66,7 +67,7 @@ pub(crate) fn read_again() -> anyhow::Result<Option<Vec<(String, String)>>> {
         };
     }
     let failed = || format!("run {} to read zookeeper-env.sh and java.env", call.name);
-    let output = script.env_remove(CALL).env(ONLY_PRINT, "1").output().with_context(failed)?;
+    let output = with_own_children(|| script.env_remove(CALL).env(ONLY_PRINT, "1").output()).with_context(failed)?;
     let settings: ScriptSettings = serde_json::from_slice(&output.stdout).with_context(failed)?;
     settings.map(Some).map_err(anyhow::Error::msg)
 }

@@ -3,6 +3,7 @@
 mod exit;
 pub(crate) mod interrupt;
 pub(crate) mod journal;
+pub(crate) mod orphans;
 mod print;
 pub(crate) mod progress;
 pub(crate) mod safe_text;
