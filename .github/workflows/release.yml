@@ -1,4 +1,5 @@
-# For a tag such as v0.2.0: builds and tests the packages, attests them, attaches them to a draft release, and publishes the manual.
+# For a tag such as v0.2.0: builds and tests the packages, attests them, attaches them to a draft release, and publishes the images
+# and the manual.
 # In the repository's settings, the source of Pages must be GitHub Actions, and the environment github-pages must allow these tags.
 name: Release
 
@@ -55,6 +56,25 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "zkd ${GITHUB_REF_NAME#v}" --notes "See CHANGELOG.md." ./*
+
+  images:
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      packages: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages
+      - name: Push the default image and the tag for each image that zkd replaces
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          skopeo login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
+          version=${GITHUB_REF_NAME#v}
+          for suffix in "" -shell -official -bitnami -confluent; do
+            skopeo copy --all "oci-archive:zkd-$version-image$suffix.tar" "docker://ghcr.io/${GITHUB_REPOSITORY,,}:$version$suffix"
+          done
 
   manual:
     needs: build

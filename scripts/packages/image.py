@@ -1,45 +1,41 @@
-"""The files of the container image."""
+"""The files of the container images."""
 import io
 import os
 import re
 import tarfile
+from functools import cache
 from pathlib import Path
 
 from .apt import download, run
-from .dockerfile import config
 from .layer import Layer
+from .layouts import LAYOUTS, ZKD
 from .machines import Machine, native
-from .project import ROOT, SCRIPTS, commit_time
+from .project import commit_time
 
-# The variants, and the suffix of each in tags and file names.
-VARIANTS = {"minimal": "", "shell": "-shell"}
-# The user that servers run as, and its group. The directories belong to the group root, because some platforms run
-# containers with any user id and this group.
-USER = 1000
-DIRECTORIES = ("conf", "data", "datalog", "logs", "bitnami/zookeeper", "bitnami/zookeeper/data", "var/lib/zookeeper/data",
-               "var/lib/zookeeper/log")
-# Links in the working directory. Through them, a relative path such as dataDir=data leads to a volume.
-LINKED_DIRECTORIES = ("conf", "data", "datalog", "logs")
+# The variants, and the suffix of each in tags and file names. The first two are the default image.
+VARIANTS = {"minimal": "", "shell": "-shell", "official": "-official", "bitnami": "-bitnami", "confluent": "-confluent"}
 PASSWD = "root:x:0:0:root:/root:{shell}\nzookeeper:x:1000:1000::/data:{shell}\n"
 GROUPS = "root:x:0:\nzookeeper:x:1000:\n"
+# Where these differ. A container that starts as root runs the server as zookeeper; Confluent's has no such user, and stays root.
+OTHER_PASSWD = {"bitnami": "root:x:0:0:root:/root:{shell}\nzookeeper:x:1001:0::/:{shell}\n",
+                "confluent": "root:x:0:0:root:/root:{shell}\nappuser:x:1000:1000::/home/appuser:{shell}\n"}
+OTHER_GROUPS = {"confluent": "root:x:0:\nappuser:x:1000:\n"}
 # The trusted authorities, for backups to S3.
 CERTIFICATES = "etc/ssl/certs/ca-certificates.crt"
 CERTIFICATES_PACKAGE = "ca-certificates"
 
-TOOLS = ("bash", "coreutils", "curl", "findutils", "grep", "hostname", "mawk", "netcat-openbsd", "procps", "sed", "tar")
+TOOLS = ("bash", "coreutils", "curl", "findutils", "grep", "hostname", "mawk", "netcat-openbsd", "procps", "sed", "tar", "wget")
 SHELL_PACKAGES = (*TOOLS, CERTIFICATES_PACKAGE)
 # Links that installation scripts would make.
 TOOL_LINKS = {"usr/bin/awk": "mawk", "usr/bin/nc": "nc.openbsd", "usr/bin/sh": "bash", "bin": "usr/bin", "sbin": "usr/sbin",
               "lib": "usr/lib", "lib64": "usr/lib64"}
 # Licences stay in the image; manuals and translations do not.
 UNUSED_FILES = re.compile(r"usr/share/(doc/(?!.*/copyright$)|man/|info/|locale/|bash-completion/|lintian/|doc-base/|menu/)")
-# Programs of Bitnami's image that its chart calls.
-BITNAMI_SCRIPTS = {
-    "entrypoint.sh": 'exec /usr/local/bin/zkd container "$@"',
-    "run.sh": "exec /usr/local/bin/zkd container",
-    "healthcheck.sh": 'seconds=${ZOO_HC_TIMEOUT:-2}\n'
-                      '[[ $(echo ruok | timeout "$seconds" nc -w "$seconds" localhost "${ZOO_PORT_NUMBER:-2181}") == imok ]]',
-}
+
+
+def stage(variant: str) -> str:
+    """The variant's stage in the Dockerfile."""
+    return "default" if variant in ("minimal", "shell") else variant
 
 
 def add_packages(layer: Layer, machine: Machine, packages: tuple[str, ...]) -> None:
@@ -73,10 +69,11 @@ def certificates(layer: Layer) -> None:
     layer.file(CERTIFICATES, b"".join(layer.entries[name][1] for name in own))
 
 
-def base_layer(epoch: int, variant: str, machine: Machine) -> Layer:
-    """What changes only with the packages."""
+@cache
+def base_layer(epoch: int, machine: Machine, *, has_shell: bool) -> Layer:
+    """What changes only with the packages. The variants with a shell share it."""
     layer = Layer(epoch)
-    if variant == "shell":
+    if has_shell:
         add_packages(layer, machine, SHELL_PACKAGES)
         for name, target in TOOL_LINKS.items():
             # Not every architecture has lib64.
@@ -90,35 +87,24 @@ def base_layer(epoch: int, variant: str, machine: Machine) -> Layer:
         certificates(packages)
         layer.file(CERTIFICATES, packages.entries[CERTIFICATES][1])
     layer.directory("tmp", 0o1777)
-    layer.file("etc/passwd", PASSWD.format(shell="/bin/bash" if variant == "shell" else "/sbin/nologin"))
-    layer.file("etc/group", GROUPS)
     layer.file("etc/nsswitch.conf", "hosts: files dns\n")
     return layer
 
 
 def zkd_layer(epoch: int, variant: str, binary: Path) -> Layer:
     layer = Layer(epoch)
-    for name in DIRECTORIES:
-        layer.directory(name, 0o775, USER)
-    layer.file("usr/local/bin/zkd", binary.read_bytes(), 0o755)
-    home = config()["WorkingDir"].lstrip("/")
-    layer.directory(home, 0o775, USER)
-    for name in LINKED_DIRECTORIES:
-        layer.link(f"{home}/{name}", f"../{name}")
-    for name in SCRIPTS:
-        layer.link(f"usr/local/bin/{name}", "zkd")
-        layer.link(f"{home}/bin/{name}", "../../usr/local/bin/zkd")
-    layer.link("docker-entrypoint.sh", "usr/local/bin/zkd")
-    layer.file("conf/zoo_sample.cfg", (ROOT / "conf/zoo_sample.cfg").read_bytes())
-    if variant == "shell":
-        for name, text in BITNAMI_SCRIPTS.items():
-            layer.file(f"opt/bitnami/scripts/zookeeper/{name}", f"#!/bin/bash\n{text}\n", 0o755)
-        layer.link("entrypoint.sh", "opt/bitnami/scripts/zookeeper/entrypoint.sh")
-        layer.link("run.sh", "opt/bitnami/scripts/zookeeper/run.sh")
+    layer.file(ZKD, binary.read_bytes(), 0o755)
+    passwd = OTHER_PASSWD.get(variant, PASSWD)
+    layer.file("etc/passwd", passwd.format(shell="/sbin/nologin" if variant == "minimal" else "/bin/bash"))
+    layer.file("etc/group", OTHER_GROUPS.get(variant, GROUPS))
+    LAYOUTS[variant](layer)
     return layer
 
 
 def layers(variant: str, machine: Machine, binary: Path) -> dict[str, Layer]:
     """The layers from the bottom up, by what they contain."""
     epoch = commit_time()
-    return {"certificates and tools": base_layer(epoch, variant, machine), "zkd": zkd_layer(epoch, variant, binary)}
+    own = zkd_layer(epoch, variant, binary)
+    # All variants share the layer with the binary.
+    return {"certificates and tools": base_layer(epoch, machine, has_shell=variant != "minimal"), "zkd": own.split_off(ZKD),
+            "directories and scripts": own}

@@ -39,6 +39,13 @@ class Layer:
         if parent != "." and parent not in self.entries:
             self.directory(parent)
 
+    def split_off(self, name: str) -> "Layer":
+        """Moves a file into a layer of its own."""
+        other = Layer(self.epoch)
+        other.parents(name)
+        other.put(*self.entries.pop(name))
+        return other
+
     def tar(self) -> bytes:
         file = io.BytesIO()
         with tarfile.open(fileobj=file, mode="w", format=tarfile.GNU_FORMAT) as archive:

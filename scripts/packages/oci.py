@@ -4,6 +4,7 @@ import hashlib
 import json
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,12 @@ MEDIA_TYPE = "application/vnd.oci.image."
 
 def digest(content: bytes) -> str:
     return f"sha256:{hashlib.sha256(content).hexdigest()}"
+
+
+@cache
+def compressed(tar: bytes) -> bytes:
+    """Cached, because several variants share their large layers."""
+    return gzip.compress(tar, 6, mtime=0)
 
 
 def encode(value: object) -> bytes:
@@ -49,9 +56,9 @@ class Image:
         tars = {what: layer.tar() for what, layer in image.layers(variant, machine, binary).items()}
         created = datetime.fromtimestamp(commit_time(), UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
         platform = {"architecture": machine.debian, "os": "linux"}
-        self.layers = [Blob("layer.v1.tar+gzip", gzip.compress(tar, 6, mtime=0)) for tar in tars.values()]
+        self.layers = [Blob("layer.v1.tar+gzip", compressed(tar)) for tar in tars.values()]
         self.config = Blob("config.v1+json", encode({
-            **platform, "created": created, "config": dockerfile.config(),
+            **platform, "created": created, "config": dockerfile.config(image.stage(variant)),
             "history": [{"created": created, "created_by": f"scripts/build-image: {what}"} for what in tars],
             "rootfs": {"type": "layers", "diff_ids": [digest(tar) for tar in tars.values()]}}))
         self.manifest = document("manifest.v1+json", config=self.config.descriptor,

@@ -18,6 +18,7 @@ const SNAPSHOT: &str = "zkSnapShotToolkit.sh";
 const SNAPSHOT_COMPARER: &str = "zkSnapshotComparer.sh";
 const SNAPSHOT_SUMMARY: &str = "zkSnapshotRecursiveSummaryToolkit.sh";
 const ENTRY_POINT: &str = "docker-entrypoint.sh";
+const KAFKAS_SERVER: &str = "zookeeper-server-start";
 
 /// The commands that run this binary.
 const OWN: [&str; 9] =
@@ -43,7 +44,9 @@ pub(crate) fn run_as_called() -> Option<ExitCode> {
         CLEANUP => cleanup::run(&called, args),
         CLIENT => {
             let mut args = args;
-            let flags = client_flags(&called, &mut args);
+            // The user's flags come later, and take precedence.
+            let mut flags = Vec::from_iter(container::client_login());
+            flags.extend(client_flags(&called, &mut args));
             shell::run_with_flags(&args, flags)
         }
         TXN_LOG => txn_log_toolkit(&args),
@@ -51,6 +54,7 @@ pub(crate) fn run_as_called() -> Option<ExitCode> {
         SNAPSHOT_COMPARER => snapshot_comparer(&args),
         SNAPSHOT_SUMMARY => snapshot_summary(&args),
         ENTRY_POINT => container::run(&raw),
+        KAFKAS_SERVER => container::start_like_kafka(&raw),
         _ => return None,
     })
 }

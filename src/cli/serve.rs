@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{Args, CommandFactory};
 
+use crate::apache::container;
 use crate::config::{Config, NoteLevel, key_value};
 use crate::server::config_files::{load, load_again};
 use crate::server::logging::{self, LoggingArgs};
@@ -83,6 +84,9 @@ fn configure(args: &ServeArgs, kind: &ProcessKind) -> anyhow::Result<(Config, Co
             NoteLevel::Info => tracing::info!("{}", note.text),
             NoteLevel::Warning => tracing::warn!("{}", note.text),
         }
+    }
+    if file.is_some() {
+        container::check_server(&config)?;
     }
     Ok((config, Box::new(move || load_again(file.as_deref(), &overrides))))
 }

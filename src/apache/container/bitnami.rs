@@ -1,8 +1,8 @@
-//! Converts the environment variables of Bitnami's image to a configuration. That image requires authentication unless
-//! `ALLOW_ANONYMOUS_LOGIN` is set.
+//! Converts the environment variables of Bitnami's image to a configuration.
 
 use std::path::Path;
 
+use super::image::Tag;
 use super::variables::{ContainerConfig, Variables};
 use crate::config::key_of_variable;
 use crate::wire::ids::Sid;
@@ -32,11 +32,12 @@ const OWN: [&str; 18] = [
 const OWN_PREFIXES: [&str; 5] =
     ["ZOO_ADMIN_SERVER_", "ZOO_ENABLE_", "ZOO_PROMETHEUS_METRICS_PORT_", "ZOO_QUORUM_", "ZOO_TLS_"];
 /// Variables that other images have as well, or that are for the scripts of the image.
-const SHARED: [&str; 11] = [
+const SHARED: [&str; 12] = [
     "ZOO_4LW_COMMANDS_WHITELIST",
     "ZOO_DATA_LOG_DIR",
     "ZOO_HC_TIMEOUT",
     "ZOO_INIT_LIMIT",
+    "ZOO_LOG_DIR",
     "ZOO_LOG_LEVEL",
     "ZOO_MAX_CLIENT_CNXNS",
     "ZOO_SERVERS",
@@ -58,8 +59,13 @@ pub(super) fn is_own(name: &str) -> bool {
     OWN.contains(&name) || OWN_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// Whether the image knows a variable. The prefixes are not enough here: an unknown variable might be meant to protect the server.
-pub(super) fn knows(name: &str) -> bool {
+/// Whether only the default tag reads a variable beside those of this image.
+pub(super) fn is_extension(name: &str) -> bool {
+    ["ZOO_CFG_EXTRA", "ZOO_MIN_SERVER_ID"].contains(&name)
+}
+
+/// Whether the image reads a variable. The prefixes are not enough here: an unknown variable might be meant to protect the server.
+pub(super) fn reads(name: &str) -> bool {
     const TLS: [&str; 8] = [
         "CLIENT_AUTH",
         "ENABLE",
@@ -70,14 +76,13 @@ pub(super) fn knows(name: &str) -> bool {
         "TRUSTSTORE_PASSWORD",
         "TRUSTSTORE_TYPE",
     ];
-    const REST: [&str; 14] = [
+    const REST: [&str; 13] = [
         "ZOO_ADMIN_SERVER_ADDRESS",
         "ZOO_ADMIN_SERVER_PORT_NUMBER",
         "ZOO_ENABLE_ADMIN_SERVER",
         "ZOO_ENABLE_AUTH",
         "ZOO_ENABLE_PROMETHEUS_METRICS",
         "ZOO_ENABLE_QUORUM_AUTH",
-        "ZOO_MIN_SERVER_ID",
         "ZOO_PROMETHEUS_METRICS_PORT_NUMBER",
         "ZOO_QUORUM_LEARNER_PASSWORD",
         "ZOO_QUORUM_LEARNER_USER",
@@ -91,7 +96,7 @@ pub(super) fn knows(name: &str) -> bool {
         || SHARED.contains(&name)
         || REST.contains(&name)
         || of_tls.is_some_and(|name| TLS.contains(&name))
-        || name.starts_with(KEY_PREFIX)
+        || name.starts_with(KEY_PREFIX) && !is_extension(name)
 }
 
 /// Whether `ZOO_SERVERS` is in the form of this image, without numbers: `zk1:2888:3888,zk2:2888:3888`.
@@ -99,9 +104,11 @@ pub(super) fn has_own_servers(variables: &Variables) -> bool {
     variables.get("ZOO_SERVERS").is_some_and(|servers| !servers.contains('='))
 }
 
-pub(super) fn container_config(variables: &Variables) -> Result<ContainerConfig, String> {
+pub(super) fn container_config(variables: &Variables, tag: Tag) -> Result<ContainerConfig, String> {
     let asks = variables.is_yes("ZOO_ENABLE_AUTH");
-    if !asks && !variables.is_yes("ALLOW_ANONYMOUS_LOGIN") {
+    // Bitnami's last images no longer ask for this consent. The default tag always has.
+    let needs_consent = tag == Tag::Default || variables.get("ALLOW_ANONYMOUS_LOGIN").is_some();
+    if !asks && needs_consent && !variables.is_yes("ALLOW_ANONYMOUS_LOGIN") {
         let text =
             "no authentication is configured; set ZOO_ENABLE_AUTH=yes with ZOO_SERVER_USERS and ZOO_SERVER_PASSWORDS";
         return Err(format!("{text}, or ALLOW_ANONYMOUS_LOGIN=yes to allow unauthenticated clients"));
@@ -123,6 +130,9 @@ pub(super) fn container_config(variables: &Variables) -> Result<ContainerConfig,
     lines.set("admin.enableServer", yes("ZOO_ENABLE_ADMIN_SERVER"));
     lines.set("electionPortBindRetry", "0".to_owned());
     lines.extend(servers(variables, port.as_deref())?);
+    if let Some(address) = variables.get("ZOO_ADMIN_SERVER_ADDRESS") {
+        lines.set("admin.serverAddress", address.to_owned());
+    }
     if let Some(role) = variables.get("ZOO_PEER_TYPE") {
         lines.set("peerType", role.to_owned());
     }
@@ -147,6 +157,11 @@ pub(super) fn container_config(variables: &Variables) -> Result<ContainerConfig,
         lines.set("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider".to_owned());
         lines.set("sessionRequireClientSASLAuth", "true".to_owned());
         logins += &section("Server", &users(variables, "ZOO_SERVER_USERS", "ZOO_SERVER_PASSWORDS")?);
+        if let Some(user) = variables.get("ZOO_CLIENT_USER") {
+            let own =
+                [("username".to_owned(), user.to_owned()), ("password".to_owned(), get("ZOO_CLIENT_PASSWORD", ""))];
+            logins += &section("Client", &own);
+        }
     }
     if variables.is_yes("ZOO_ENABLE_QUORUM_AUTH") {
         for key in ["enableSasl", "learnerRequireSasl", "serverRequireSasl"] {
@@ -305,14 +320,10 @@ fn section(name: &str, options: &[(String, String)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::apache::container::image;
+    use crate::apache::container::environment::container_config;
     use crate::config::{AcceptedLogins, ClientConfig, Config, OwnLogin};
 
     const OPEN: (&str, &str) = ("ALLOW_ANONYMOUS_LOGIN", "yes");
-
-    fn container_config(all: &[(&str, &str)]) -> Result<ContainerConfig, String> {
-        image::container_config(&mut Variables::of(all))
-    }
 
     /// The configuration as the server reads it.
     fn config(all: &[(&str, &str)]) -> Config {
@@ -332,6 +343,9 @@ mod tests {
         assert!(
             container_config(&[("ZOO_SERVER_ID", "2")]).expect_err("refused").contains("ALLOW_ANONYMOUS_LOGIN=yes")
         );
+        let tag = ("ZKD_IMAGE", "bitnami");
+        assert_eq!(config(&[tag]).enforced_schemes(), [""; 0]);
+        assert!(container_config(&[tag, ("ALLOW_ANONYMOUS_LOGIN", "no")]).is_err());
         let open = config(&[OPEN]);
         assert_eq!((open.client_port, open.enforced_schemes()), (Some(2181), vec![]));
         let user =

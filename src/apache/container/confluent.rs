@@ -1,11 +1,89 @@
 //! Converts the environment variables of Confluent's image to a configuration. Each is `ZOOKEEPER_` followed by a key of
 //! zoo.cfg, in uppercase and with underscores.
 
+use std::fs;
+use std::io::ErrorKind;
+
+use super::logins;
 use super::variables::{ContainerConfig, Variables, is_link};
 use crate::config::key_of_variable;
 
 const PREFIX: &str = "ZOOKEEPER_";
 
+/// The image makes its configuration file from this template. zkd's images have none, so if it exists, a user has mounted it.
+pub(super) const TEMPLATE: &str = "/etc/confluent/docker/zookeeper.properties.template";
+
+/// The variables with options for the JVM, in the order in which Kafka's start script passes them.
+pub(super) const FLAGS: [&str; 7] = [
+    "KAFKA_HEAP_OPTS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_GC_LOG_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_LOG4J_OPTS",
+    "KAFKA_OPTS",
+    "EXTRA_ARGS",
+];
+
+/// The variables for keys of zoo.cfg that the image reads.
+const KEYS: [&str; 38] = [
+    "ADMIN_COMMAND_URL",
+    "ADMIN_ENABLE_SERVER",
+    "ADMIN_IDLE_TIMEOUT",
+    "ADMIN_SERVER_ADDRESS",
+    "ADMIN_SERVER_PORT",
+    "AUTH_PROVIDER_SASL",
+    "AUTH_PROVIDER_X509",
+    "AUTOPURGE_PURGE_INTERVAL",
+    "AUTOPURGE_SNAP_RETAIN_COUNT",
+    "CLIENT_CNXN_SOCKET",
+    "CLIENT_PORT",
+    "CLIENT_PORT_ADDRESS",
+    "CLIENT_PORT_UNIFICATION",
+    "CNX_TIMEOUT",
+    "ELECTION_ALG",
+    "FORCE_SYNC",
+    "FSYNC_WARNING_THRESHOLDMS",
+    "GLOBAL_OUTSTANDING_LIMIT",
+    "INIT_LIMIT",
+    "JUTE_MAX_BUFFER",
+    "LEADER_SERVES",
+    "MAX_CLIENT_CNXNS",
+    "MAX_SESSION_TIMEOUT",
+    "MIN_SESSION_TIMEOUT",
+    "PRE_ALLOC_SIZE",
+    "QUORUM_LISTEN_ON_ALL_IPS",
+    "SECURE_CLIENT_PORT",
+    "SERVER_CNXN_FACTORY",
+    "SERVER_CNXN_SOCKET",
+    "SKIP_ACL",
+    "SNAP_COUNT",
+    "SSL_AUTH_PROVIDER",
+    "SSL_QUORUM",
+    "SYNC_ENABLED",
+    "SYNC_LIMIT",
+    "TICK_TIME",
+    "TRACE_FILE",
+    "X509_AUTHENTICATION_PROVIDER_SUPER_USER",
+];
+/// More of them, after `SSL_` and after `SSL_QUORUM_`.
+const TLS_KEYS: [&str; 14] = [
+    "CIPHER_SUITES",
+    "CLIENT_AUTH",
+    "CONTEXT_SUPPLIER_CLASS",
+    "CRL",
+    "ENABLED_PROTOCOLS",
+    "HANDSHAKE_DETECTION_TIMEOUT_MILLIS",
+    "HOSTNAME_VERIFICATION",
+    "KEYSTORE_LOCATION",
+    "KEYSTORE_PASSWORD",
+    "KEYSTORE_TYPE",
+    "OCPS",
+    "TRUSTSTORE_LOCATION",
+    "TRUSTSTORE_PASSWORD",
+    "TRUSTSTORE_TYPE",
+];
+/// Variables for keys that are not written as they are, because the entry point chooses the directories.
+const DIRECTORIES: [&str; 2] = ["DATA_DIR", "DATA_LOG_DIR"];
 /// Variables that do not map to a key of zoo.cfg: they describe the members, or are meant for other programs.
 const OTHERS: [&str; 7] =
     ["GROUPS", "LOG4J_LOGGERS", "LOG4J_ROOT_LOGLEVEL", "SERVERS", "SERVER_ID", "TOOLS_LOG4J_LOGLEVEL", "WEIGHTS"];
@@ -15,8 +93,16 @@ pub(super) fn are_set(variables: &Variables) -> bool {
     ["CLIENT_PORT", "SECURE_CLIENT_PORT", "SERVERS", "SERVER_ID"].iter().any(|name| get(variables, name).is_some())
 }
 
-pub(super) fn knows(name: &str) -> bool {
-    name.strip_prefix(PREFIX).is_some_and(|name| OTHERS.contains(&name) || key(name).is_some())
+/// Whether the image reads this variable.
+pub(super) fn reads(name: &str) -> bool {
+    let Some(name) = name.strip_prefix(PREFIX) else { return FLAGS.contains(&name) };
+    let of_tls = name.strip_prefix("SSL_QUORUM_").or_else(|| name.strip_prefix("SSL_"));
+    KEYS.contains(&name) || OTHERS.contains(&name) || of_tls.is_some_and(|name| TLS_KEYS.contains(&name))
+}
+
+/// The default tag reads such a variable for every key of zoo.cfg.
+pub(super) fn is_extension(name: &str) -> bool {
+    name.strip_prefix(PREFIX).and_then(key).is_some()
 }
 
 fn get<'a>(variables: &'a Variables, name: &str) -> Option<&'a str> {
@@ -47,7 +133,7 @@ pub(super) fn container_config(variables: &Variables) -> Result<ContainerConfig,
     let set = variables.all.iter().filter(|(_, value)| !value.is_empty() && !is_link("", value));
     let set = set.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value)));
     let mut lines: Vec<_> = set
-        .filter(|(name, _)| !OTHERS.contains(name))
+        .filter(|(name, _)| !OTHERS.contains(name) && !DIRECTORIES.contains(name))
         .filter_map(|(name, value)| Some(format!("{}={value}", key(name)?)))
         .collect();
     for (name, key, default) in [("INIT_LIMIT", "initLimit", "10"), ("SYNC_LIMIT", "syncLimit", "5")] {
@@ -61,12 +147,29 @@ pub(super) fn container_config(variables: &Variables) -> Result<ContainerConfig,
         let items = list.unwrap_or_default().split(';').map(str::trim).filter(|item| !item.is_empty());
         lines.extend((1..).zip(items).map(|(number, item)| numbered(kind, number, item)));
     }
-    Ok(ContainerConfig {
-        lines,
-        my_id,
-        flags: variables.get("KAFKA_OPTS").map(str::to_owned),
-        ..ContainerConfig::default()
-    })
+    match fs::read(TEMPLATE) {
+        Ok(template) => lines = lines_of_template(&crate::config::decode(&template), &lines)?,
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        Err(error) => return Err(format!("read {TEMPLATE}: {error}")),
+    }
+    Ok(ContainerConfig { lines, my_id, ..ContainerConfig::default() })
+}
+
+/// A template replaces the lines of the variables. zkd does not evaluate Jinja, so it must be plain text.
+fn lines_of_template(template: &str, replaced: &[String]) -> Result<Vec<String>, String> {
+    if ["{{", "{%", "{#"].iter().any(|start| template.contains(start)) {
+        return Err(format!(
+            "{TEMPLATE} uses Jinja, which zkd does not evaluate, so the server is not started; copy \
+             /etc/kafka/zookeeper.properties out of a container of Confluent's image, and mount that file instead"
+        ));
+    }
+    if let Some(key) = logins::dropped_demand(&replaced.join("\n"), template) {
+        return Err(format!(
+            "the environment variables ask for {key}, but {TEMPLATE} replaces them and does not set it, so the server is not \
+             started; add the setting to that file"
+        ));
+    }
+    Ok(template.lines().map(str::to_owned).collect())
 }
 
 /// The line for an item of a list. Its id is its position, unless one precedes a bar: `5|host:2888:3888`.
@@ -82,10 +185,10 @@ fn numbered(kind: &str, number: usize, item: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::apache::container::image;
+    use crate::apache::container::environment::container_config;
 
     fn lines(all: &[(&str, &str)]) -> Vec<String> {
-        image::container_config(&mut Variables::of(all)).expect("understood").lines
+        container_config(all).expect("understood").lines
     }
 
     #[test]
@@ -129,16 +232,28 @@ mod tests {
         let servers = ["server.1=zk1:2888:3888", "server.2=zk2:2888:3888", "server.7=zk7:2888:3888"];
         let expected = [&["clientPort=22181", "syncLimit=3", "initLimit=10"][..], &servers].concat();
         assert_eq!(lines(&set), expected);
-        assert_eq!(image::container_config(&mut Variables::of(&set)).expect("understood").my_id.as_deref(), Some("2"));
-        let refused = |all: &[(&str, &str)]| image::container_config(&mut Variables::of(all)).expect_err("refused");
+        assert_eq!(container_config(&set).expect("understood").my_id.as_deref(), Some("2"));
+        let refused = |all: &[(&str, &str)]| container_config(all).expect_err("refused");
         assert!(refused(&set[..2]).contains("needs ZOOKEEPER_SERVER_ID"));
         assert!(refused(&set[2..]).contains("no port for clients"));
     }
 
     #[test]
-    fn flags_for_java_come_from_kafka_opts() {
-        let set = [("ZOOKEEPER_CLIENT_PORT", "1"), ("KAFKA_OPTS", "-Djava.security.auth.login.config=/j")];
-        let flags = image::container_config(&mut Variables::of(&set)).expect("understood").flags;
-        assert_eq!(flags.as_deref(), Some("-Djava.security.auth.login.config=/j"));
+    fn every_variable_of_the_image_has_a_key() {
+        let of_tls = TLS_KEYS.iter().flat_map(|name| [format!("SSL_{name}"), format!("SSL_QUORUM_{name}")]);
+        for name in of_tls.chain(KEYS.map(str::to_owned)) {
+            assert!(reads(&format!("{PREFIX}{name}")) && key(&name).is_some(), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_template_applies_if_it_is_plain_text() {
+        let of_variables = ["sslQuorum=true".to_owned()];
+        assert_eq!(
+            lines_of_template("a=1\nsslQuorum=true\n", &of_variables).expect("plain"),
+            ["a=1", "sslQuorum=true"]
+        );
+        assert!(lines_of_template("a=1", &of_variables).expect_err("refused").contains("ask for sslQuorum"));
+        assert!(lines_of_template("a={{ env['A'] }}", &[]).expect_err("refused").contains("uses Jinja"));
     }
 }

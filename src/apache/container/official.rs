@@ -24,8 +24,8 @@ const KNOWN: [&str; 19] = [
     "ZOO_TICK_TIME",
 ];
 
-/// Whether the entry point of Apache's image knows this variable.
-pub(super) fn knows(name: &str) -> bool {
+/// Whether the entry point of Apache's image reads this variable.
+pub(super) fn reads(name: &str) -> bool {
     KNOWN.contains(&name)
 }
 
@@ -53,8 +53,12 @@ pub(super) fn container_config(variables: &Variables) -> ContainerConfig {
     }
     lines.extend(variables.get("ZOO_CFG_EXTRA").unwrap_or_default().split_whitespace().map(str::to_owned));
     let mut warnings = Vec::new();
-    let has_port = |line: &str| line.contains(';') || !line.starts_with("server.");
-    if !lines.iter().any(|line| line.starts_with("clientPort=")) && !lines.iter().all(|line| has_port(line)) {
+    let has_key = |key: &str| lines.iter().any(|line| line.starts_with(key));
+    let is_without_port = |line: &String| line.starts_with("server.") && !line.contains(';');
+    if !servers.contains(';') && !has_key("clientPort=") && !has_key("secureClientPort=") {
+        // These variables are for the image of ZooKeeper 3.4, whose entries could not have a client port.
+        lines.push(format!("clientPort={}", variables.get("ZOO_PORT").unwrap_or("2181")));
+    } else if !has_key("clientPort=") && lines.iter().any(is_without_port) {
         let text =
             "ZOO_SERVERS names servers without a client port, so clients cannot connect to them; add ;2181 to each";
         warnings.push(text.to_owned());
@@ -89,9 +93,20 @@ mod tests {
     }
 
     #[test]
+    fn variables_for_zookeeper_3_4_get_its_client_port() {
+        let last_line = |more: (&str, &str)| {
+            let variables = Variables::of(&[("ZOO_SERVERS", "server.1=a:2888:3888"), more]);
+            container_config(&variables).lines.pop().expect("a line")
+        };
+        assert_eq!(last_line(("ZOO_MY_ID", "1")), "clientPort=2181");
+        assert_eq!(last_line(("ZOO_PORT", "2182")), "clientPort=2182");
+        assert_eq!(last_line(("ZOO_CFG_EXTRA", "secureClientPort=2281")), "secureClientPort=2281");
+    }
+
+    #[test]
     fn servers_without_a_client_port_cause_a_warning() {
         let warnings = |servers: &str| container_config(&Variables::of(&[("ZOO_SERVERS", servers)])).warnings;
-        assert!(warnings("server.1=a:2888:3888 server.2=b:2888:3888")[0].contains(";2181"));
+        assert!(warnings("server.1=a:2888:3888;2181 server.2=b:2888:3888")[0].contains(";2181"));
         let port = [("ZOO_SERVERS", "server.1=a:1:2"), ("ZOO_CFG_EXTRA", "clientPort=2181")];
         assert!(container_config(&Variables::of(&port)).warnings.is_empty());
     }

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::env;
 
 /// The environment, without names and values that are not valid Unicode.
+#[derive(Default)]
 pub(super) struct Variables {
     pub(super) all: BTreeMap<String, String>,
 }
 
-/// What the variables configure. Files that exist are not overwritten.
+/// What the variables configure.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct ContainerConfig {
     /// Lines of zoo.cfg, without the directories.
@@ -21,8 +22,6 @@ pub(super) struct ContainerConfig {
     pub(super) client_lines: Vec<String>,
     /// The content of the JAAS file with users and passwords.
     pub(super) logins: Option<String>,
-    /// JVM flags, in addition to `JVMFLAGS`.
-    pub(super) flags: Option<String>,
     /// Warnings for the user.
     pub(super) warnings: Vec<String>,
 }

@@ -2,7 +2,7 @@
 
     tests/system/run deployment/image.py --zkd target/release/zkd
 
-Builds both variants with scripts/release, reads them with skopeo and umoci, and runs their entry point in its
+Builds all variants with scripts/release, reads them with skopeo and umoci, and runs the default image's entry point in its
 own root directory: as root, as another user, with a read-only root, and with the variables and volumes of the three
 images. The images for the other architecture get a stand-in for zkd, and are only read. Needs Linux and root, and runs in a
 network namespace of its own. Takes about a minute.
@@ -162,7 +162,7 @@ def program_machines(layer):
 
 def check_architectures(release, directory):
     """Each architecture finds its own image in the multi-architecture one, and all programs in it are for that architecture."""
-    for suffix, programs_min in (("", 1), ("-shell", 100)):
+    for suffix, programs_min in (("", 1), ("-shell", 100), ("-official", 100), ("-bitnami", 100), ("-confluent", 100)):
         for machine, (name, architecture) in MACHINES.items():
             copy = Path(directory, architecture + suffix)
             run("skopeo", "--override-arch", architecture, "copy", "--quiet",
