@@ -18,7 +18,7 @@ RUN scripts/build-static
 ARG VARIANT=minimal
 RUN apt-get update && for variant in $(printf '%s\n' official bitnami confluent "$VARIANT" | sort -u); do \
         scripts/build-image --binary "$(scripts/build-static)" --variant "$variant" --root "/images/$variant" || exit; \
-    done && cp --archive --link "/images/$VARIANT" /images/default
+    done && cp --archive "/images/$VARIANT" /images/default
 
 FROM scratch AS common
 LABEL org.opencontainers.image.title=zkd \

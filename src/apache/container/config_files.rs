@@ -15,7 +15,7 @@ use super::{confluent, logins, user, warn};
 use crate::apache::script::setting;
 use crate::server::config_files::read;
 
-const JAAS_KEY: &str = "java.security.auth.login.config";
+pub(super) const JAAS_KEY: &str = "java.security.auth.login.config";
 const JAAS_FILE: &str = "zoo_jaas.conf";
 const CLIENT_FILE: &str = "client.cfg";
 
@@ -139,13 +139,12 @@ fn check_existing(
         let usual = directories.data.display();
         warn(&format!("{name} sets dataDir={dir}, so the data are not in {usual}; check that {dir} is on a volume"));
     }
-    let mut missing = logins::dropped_demand(&joined(&settings.lines), text);
+    let mut wanted: Vec<&str> = logins::demands(&joined(&settings.lines));
     // The official image has no variables for security, only ZOO_CFG_EXTRA, and documents that a mounted file replaces it.
     if environment.image != Image::Official {
-        let mut protecting = settings.lines.iter().filter_map(|line| protecting_key(line));
-        missing = missing.or_else(|| protecting.find(|key| setting(text, key).is_none()));
+        wanted.extend(settings.lines.iter().filter_map(|line| protecting_key(line)));
     }
-    if let Some(key) = missing {
+    if let Some(key) = wanted.into_iter().find(|key| setting(text, key).is_none()) {
         bail!(
             "the environment variables ask for {key}, but {name} already exists and does not set it; the server is not started; \
              add the setting, or remove the file to have it generated again"

@@ -43,10 +43,12 @@ impl Directories {
     /// The default tag always has the official image's variables, so only a changed one applies. And the first releases wrote to
     /// /data whichever variables were set, so a database there stays in use.
     fn overridden_by(mut self, official: Self) -> Self {
-        if was_used(&official.data) {
+        let usual = Self::usual(Image::Official);
+        // With another ZOO_DATA_DIR, the database can also be the result of the rules below, with its logs elsewhere.
+        let is_official = official.data == usual.data || official.all().all(was_used);
+        if is_official && was_used(&official.data) {
             return official;
         }
-        let usual = Self::usual(Image::Official);
         if official.data != usual.data {
             self.data = official.data;
         }

@@ -2,6 +2,7 @@
 
 use anyhow::bail;
 
+use super::config_files::JAAS_KEY;
 use super::environment::Environment;
 use super::image::{Image, Tag};
 use super::{bitnami, confluent, logins, official};
@@ -22,7 +23,7 @@ pub(super) fn check(environment: &Environment) -> anyhow::Result<Vec<String>> {
         }
         // A tag knows that its image has ignored the variable too. The default tag cannot know which image it replaces.
         if environment.tag == Tag::Default {
-            if looks_protective(name, value) {
+            if looks_protective(name, value) || names_confluent_logins(environment, name, value) {
                 bail!(
                     "{name} looks like a security setting, but it would have no effect, so the server is not started; {reason}"
                 );
@@ -42,27 +43,23 @@ pub(super) fn check(environment: &Environment) -> anyhow::Result<Vec<String>> {
 fn reason(environment: &Environment, name: &str) -> String {
     let own = environment.image;
     let owner = Image::ALL.into_iter().find(|image| *image != own && belongs_to(*image, name));
+    let how = match own {
+        Image::Official => "add KEY=VALUE to ZOO_CFG_EXTRA",
+        Image::Bitnami => "set ZOO_CFG_key=VALUE",
+        Image::Confluent => "add -Dzookeeper.KEY=VALUE to KAFKA_OPTS",
+    };
     match (environment.tag, owner) {
-        (Tag::Default, Some(owner)) => format!(
-            "it is for {}, and other variables are for {}; {}; {}",
-            owner.name(),
-            own.name(),
-            owner.advice(),
-            own.advice()
-        ),
-        (Tag::Default, None) => {
-            "zkd does not know this variable; remove it; to change a setting of zoo.cfg, add KEY=VALUE to \
-                                 ZOO_CFG_EXTRA, or mount a zoo.cfg at /conf/zoo.cfg"
-                .to_owned()
+        (Tag::Default, Some(owner)) => {
+            format!(
+                "it is for {}, but zkd reads the variables of {} here; {}; {}",
+                owner.name(),
+                own.name(),
+                owner.advice(),
+                own.advice()
+            )
         }
-        (Tag::Of(_), _) => {
-            let how = match own {
-                Image::Official => "add KEY=VALUE to ZOO_CFG_EXTRA",
-                Image::Bitnami => "set ZOO_CFG_key=VALUE",
-                Image::Confluent => "add -Dzookeeper.KEY=VALUE to KAFKA_OPTS",
-            };
-            format!("{} does not read it either; remove it; to change a setting, {how}", own.name())
-        }
+        (Tag::Default, None) => format!("zkd does not know this variable; remove it; to change a setting, {how}"),
+        (Tag::Of(_), _) => format!("{} does not read it either; remove it; to change a setting, {how}", own.name()),
     }
 }
 
@@ -88,6 +85,11 @@ fn looks_protective(name: &str, value: &str) -> bool {
     const WORDS: [&str; 8] = ["AUTH", "TLS", "SSL", "SASL", "PASSWORD", "SECURE", "ACL", "KERBEROS"];
     let is_off = ["0", "no", "false", "none"].iter().any(|no| value.eq_ignore_ascii_case(no));
     !is_off && WORDS.iter().any(|word| name.contains(word))
+}
+
+/// Whether Kafka's options name a JAAS configuration, and other variables for Confluent's image suggest that they are meant.
+fn names_confluent_logins(environment: &Environment, name: &str, value: &str) -> bool {
+    confluent::FLAGS.contains(&name) && value.contains(JAAS_KEY) && confluent::are_set(&environment.ignored)
 }
 
 /// Whether a variable lists an ensemble, and `ZOO_SERVERS` does not list the same hosts.
@@ -153,6 +155,13 @@ mod tests {
         let same = ("ZOO_SERVERS", "server.1=a:2888:3888;2181 server.2=b:2888:3888;0.0.0.0:2181");
         assert_eq!(ignored(&[members, same]), ["ZOOKEEPER_SERVERS"]);
         assert_eq!(ignored(&[("ZOOKEEPER_SERVERS", "a:2888:3888"), OPEN]), ["ZOOKEEPER_SERVERS"]);
+    }
+
+    #[test]
+    fn the_default_tag_refuses_if_the_passwords_are_in_doubt() {
+        let passwords = ("KAFKA_OPTS", "-Djava.security.auth.login.config=/jaas.conf");
+        assert!(refusal(&[PORT, OPEN, passwords]).starts_with("KAFKA_OPTS looks like a security setting"));
+        assert_eq!(ignored(&[OPEN, passwords]), ["KAFKA_OPTS"]);
     }
 
     #[test]

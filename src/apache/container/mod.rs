@@ -73,6 +73,7 @@ pub(crate) fn check_server(config: &Config) -> anyhow::Result<()> {
     let environment = Environment::read()?;
     let directories = Directories { data: config.data_dir.clone(), log: config.data_log_dir.clone() };
     misplaced_data::check(&environment, &directories, &Mounts::read())?;
+    user::check_access(&environment, &directories)?;
     server_id::check(&environment, config)
 }
 

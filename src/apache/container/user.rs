@@ -9,11 +9,14 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 
 use super::directories::Directories;
 use super::environment::Environment;
 use super::image::{Image, Tag};
+use crate::disk::VERSION_DIR;
 
 /// The bits of `CAP_SETGID` and `CAP_SETUID`.
 const SWITCH_USER: u64 = 1 << 6 | 1 << 7;
@@ -49,6 +52,17 @@ pub(super) fn leave_root(
     let mut command = Command::new(env::current_exe()?);
     command.arg0("zkd").arg("container").args(words).uid(user.uid).gid(user.gid);
     Err(command.exec()).with_context(|| format!("run as user {}", user.uid))
+}
+
+/// Names the owner of a database that the server may not write. Its own message would only say "Permission denied".
+pub(super) fn check_access(environment: &Environment, directories: &Directories) -> anyhow::Result<()> {
+    for dir in directories.all() {
+        let database = dir.join(VERSION_DIR);
+        if access(&database, Access::WRITE_OK) == Err(Errno::ACCESS) {
+            bail!("cannot {}", cannot_write(environment, &database));
+        }
+    }
+    Ok(())
 }
 
 /// The context for a file that cannot be written. The usual cause is a volume that belongs to another user.
