@@ -35,7 +35,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # scripts/test-upgrades builds the earlier releases.
+          # The jobs upgrades and containers build earlier releases.
           fetch-depth: 0
       - uses: ./.github/actions/set-up
       - name: Continue with the last night's inputs

@@ -100,6 +100,18 @@ def check_three_images(image):
         assert_equal("exit code after SIGTERM", container.stop(), 0)
 
 
+def check_misplaced_data(image, directory):
+    """A leftover variable of another image must not lead to an empty database. compose.py has more such cases."""
+    volume = Path(directory, "misplaced")
+    (volume / "version-2").mkdir(parents=True)
+    for text in ("a volume is mounted for /var/lib/zookeeper/data", "but /var/lib/zookeeper/data has"):
+        with Container(image, env={**OPEN, "ZOOKEEPER_CLIENT_PORT": str(PORT)}, mounts={"/var/lib/zookeeper/data": volume}) as container:
+            wait_until(lambda: not container.is_running, "the server should refuse to start")
+            reason = container.log_text().splitlines()[-1]
+            assert text in reason and "-confluent" in reason, reason
+        (volume / "version-2/snapshot.1").touch()
+
+
 def check_read_only_root(image, directory):
     conf = Path(directory, "conf")
     conf.mkdir()
@@ -219,6 +231,7 @@ def main():
         check_file(zkd, minimal, directory)
         for image in (minimal, shell):
             check_three_images(image)
+        check_misplaced_data(minimal, directory)
         check_read_only_root(minimal, directory)
         check_commands(minimal)
         check_relative_paths(minimal, directory)
