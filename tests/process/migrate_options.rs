@@ -153,7 +153,11 @@ fn data_are_zkds_own_only_until_apache_has_written_to_them() {
     let running = check(&args).expect("a report");
     assert!(running.ready && running.next.concat().contains("zkd already runs"), "{running}");
     server.kill();
-    assert!(check(&args).expect("a report").ready);
+    let stopped = check(&args).expect("a report");
+    assert!(
+        stopped.ready && stopped.next.iter().all(|step| step.starts_with('#')),
+        "its options are unknown: {stopped}"
+    );
     // Apache begins a new log when it has started.
     let database = server.data_dir().join("version-2");
     fs::copy(database.join("log.1"), database.join("log.100")).expect("copied");
@@ -210,6 +214,28 @@ fn a_fix_writes_a_password_only_into_a_private_file_and_never_prints_it() {
     let private = host.fix();
     assert!(private.ready && host.read("zoo.cfg").ends_with("\nzookeeper.ssl.keyStore.password=hush\n"), "{private}");
     assert!(!format!("{public:?} {private:?}").contains("hush"));
+}
+
+#[test]
+fn with_reconfiguration_a_password_needs_a_private_directory() {
+    let mut host = Host::new("reconfigEnabled=true\n");
+    host.set_mode(0o600);
+    let set_directory_mode = |host: &Host, mode| fs::set_permissions(&host.root, fs::Permissions::from_mode(mode));
+    set_directory_mode(&host, 0o755).expect("its owner");
+    host.start(&["-Dzookeeper.ssl.keyStore.password=hush"], &[]);
+    assert_problem(&host.fix(), "other users can read the file after a reconfiguration");
+    set_directory_mode(&host, 0o700).expect("its owner");
+    assert!(host.fix().ready);
+}
+
+#[test]
+fn a_relative_data_directory_is_the_one_in_apaches_directory_before_and_after_a_fix() {
+    let mut host = Host::new("dataDir=./data\n");
+    host.start(&[], &[]);
+    for report in [host.check(), host.fix()] {
+        assert_eq!(report.data.as_ref().map(|data| PathBuf::from(&data.data_dir)), Some(host.path("data")), "{report}");
+    }
+    assert!(host.check().ready);
 }
 
 /// For each key, one of these is valid and not its default.

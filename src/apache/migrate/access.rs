@@ -11,9 +11,9 @@ use crate::config::{AcceptedLogins, Config, OwnLogin, TlsSettings};
 use crate::disk::access_control_list;
 
 const HOMES: [&str; 3] = ["/home", "/root", "/run/user"];
-const READ: u32 = 4;
+pub(super) const READ: u32 = 4;
 const WRITE: u32 = 2;
-const ENTER: u32 = 1;
+pub(super) const ENTER: u32 = 1;
 /// Linux follows no more links in one path.
 const LINKS_MAX: usize = 40;
 

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use md5::{Digest, Md5};
 
 use super::apache_release::ApacheRelease;
-use super::processes::{Invocation, RunningProcess, file_name, is_same_file};
+use super::apache_service::{is_own_unit, starts_apache};
+use super::processes::{RunningProcess, file_name, is_same_file};
 use super::shell_files::ShellVariables;
 use super::units::ServiceUnit;
-use super::zkd_launch::is_zkd;
 use crate::apache::script::{FILES, server_options};
 use crate::config::Config;
 use crate::jvm_options::{JvmOptions, argument_file};
@@ -101,18 +101,8 @@ impl RunningApache {
     }
 }
 
-fn is_main_class(word: &str) -> bool {
+pub(super) fn is_main_class(word: &str) -> bool {
     word.starts_with("org.apache.") && MAIN_CLASSES.iter().any(|end| word.ends_with(end))
-}
-
-/// Whether a service's command starts an Apache server.
-pub(super) fn starts_apache(command: &Invocation) -> bool {
-    let mut words = command.words.iter().flat_map(|word| word.split_whitespace());
-    let is_apaches = |word: &str| {
-        let name = file_name(word);
-        is_main_class(word) || name == "zkServer.sh" || name.starts_with("zookeeper-server-start")
-    };
-    !is_zkd(command) && words.any(is_apaches)
 }
 
 /// From where Apache's options are known.
@@ -220,7 +210,11 @@ impl ApacheLaunch {
 
     /// What the plain assignments in Debian's and Apache's shell files suggest.
     fn from_files_beside(config: &Path) -> Self {
-        let files = ["environment"].into_iter().chain(FILES).map(|name| config.with_file_name(name));
+        let mut files: Vec<_> =
+            ["environment"].into_iter().chain(FILES).map(|name| config.with_file_name(name)).collect();
+        if is_same_file(config, Path::new(DEBIAN_CONFIG)) {
+            files.extend(DEBIAN_FILES.last().map(PathBuf::from));
+        }
         let shell = ShellVariables::read(files, BTreeMap::new());
         let variable = |name: &str| shell.variables.get(name).cloned();
         let locate = |file: &str| config.with_file_name(file);
@@ -229,13 +223,6 @@ impl ApacheLaunch {
         let jvm = JvmOptions { options, ..JvmOptions::default() };
         Self { jvm, variables: shell.variables, sources: shell.sources, ..Self::default() }
     }
-}
-
-/// Whether to stop this service means to stop Apache, and nothing else.
-fn is_own_unit(name: &str, units: &[ServiceUnit]) -> bool {
-    let lower_case = name.to_ascii_lowercase();
-    let has_own_name = lower_case.contains("zookeeper") || lower_case.starts_with("zk");
-    has_own_name || units.iter().any(|unit| unit.name == name && starts_apache(&unit.command()))
 }
 
 /// Whether the package `zookeeperd` has installed its script, and nobody has edited that.

@@ -32,8 +32,8 @@ struct ChangedDefault {
     difference: &'static str,
 }
 
-const CHANGED_DEFAULTS: [ChangedDefault; 4] = [
-    ChangedDefault { key: "admin.enableServer", value: "false", difference: "opens no admin server, and zkd does" },
+/// The admin port has a check of its own.
+const CHANGED_DEFAULTS: [ChangedDefault; 3] = [
     ChangedDefault {
         key: "znode.container.maxNeverUsedIntervalMs",
         value: "300000",
@@ -90,6 +90,11 @@ impl ApacheRelease {
     fn parse(version: &str) -> Option<Self> {
         let mut numbers = version.split(|c: char| !c.is_ascii_digit()).map(str::parse);
         Some(Self { major: numbers.next()?.ok()?, minor: numbers.next()?.ok()?, patch: numbers.next()?.ok()? })
+    }
+
+    /// Why zkd cannot replace this release.
+    pub(super) fn refusal(self) -> Option<String> {
+        (self < Self::OLDEST).then(|| format!("zkd cannot replace Apache {self}; upgrade to Apache 3.8 or 3.9 first"))
     }
 
     /// ZOOKEEPER-2590 came with 3.8.4 and 3.9.2.
@@ -167,9 +172,6 @@ pub(super) fn report(
     report: &mut MigrationReport,
 ) {
     match release {
-        Some(release) if release < ApacheRelease::OLDEST => {
-            report.problems.push(format!("zkd cannot replace Apache {release}; upgrade to Apache 3.8 or 3.9 first"));
-        }
         Some(release) => report.warnings.extend(differences(release, config)),
         None => report.warnings.push(UNKNOWN_RELEASE.to_owned()),
     }
@@ -267,7 +269,7 @@ mod tests {
         let found = |release, lines: &str| differences(release, &Config::valid_part("zoo.cfg", lines, &[]));
         let older = ApacheRelease::v3(9, 3);
         let advice = found(ApacheRelease::V3_10, "");
-        assert_eq!(advice.len(), 4);
+        assert_eq!(advice.len(), 3);
         let lines: Vec<_> = advice.iter().filter_map(|text| text.rsplit(' ').next()).collect();
         assert_eq!(found(ApacheRelease::V3_10, &lines.join("\n")), [""; 0]);
         assert_eq!(found(older, ""), [""; 0]);

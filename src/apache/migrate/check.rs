@@ -80,6 +80,10 @@ impl Takeover<'_> {
         if self.subject == Subject::Apache {
             release = self.check_apache(&config, &tree, &mut report);
         }
+        if let Some(problem) = release.and_then(ApacheRelease::refusal) {
+            // Nothing else matters before that upgrade.
+            return Ok(MigrationReport { problems: vec![problem], warnings: Vec::new(), lacks_data: false, ..report });
+        }
         report.warnings.extend(apache_release::newcomer_warning(&config));
         report.rollback = rollback::advice(&config, &tree.shared, &self.comparison, &self.apache, release);
 
@@ -119,7 +123,7 @@ impl Takeover<'_> {
                     report.back = self.steps_to_roll_back();
                 }
             }
-            Subject::StoppedZkd | Subject::File => report.next = self.steps_to_start(),
+            Subject::StoppedZkd | Subject::File => report.next = vec![self.step_to_start()],
         }
     }
 
@@ -159,8 +163,11 @@ impl Takeover<'_> {
         }
         self.comparison.report(apache, report);
         if self.would_expose_secret() {
-            let text = "other users can read the file, so --fix does not write Apache's passwords into it";
-            report.problems.push(text.to_owned());
+            let (guard, _) = self.guard_of_secrets();
+            let why = if guard.is_dir() { " after a reconfiguration" } else { "" };
+            report.problems.push(format!(
+                "other users can read the file{why}, so --fix does not write Apache's passwords into it"
+            ));
         }
         for why in &self.zkd.unreadable {
             let text = format!(

@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 
+use super::access::{ENTER, READ};
 use super::accounts;
 use super::comparison::line;
 use super::takeover::Takeover;
-use crate::config::{SettingDifference, has_secret, with_settings};
+use crate::config::{Config, SettingDifference, has_secret, with_settings};
 use crate::disk::{access_control_list, replace_file};
 
 const COPY_ENDING: &str = ".before-zkd";
@@ -48,9 +49,21 @@ impl Takeover<'_> {
         Ok(steps)
     }
 
-    /// Whether a missing line has a secret, and others than root and the server's user can read the file.
+    /// Whether a missing line has a secret, and others than root and the server's user could read it.
     pub(super) fn would_expose_secret(&self) -> bool {
-        self.comparison.fixable.iter().any(is_secret) && !is_private(&self.file, self.servers_user())
+        let (path, access) = self.guard_of_secrets();
+        self.comparison.fixable.iter().any(is_secret) && !is_private(&path, access, self.servers_user())
+    }
+
+    /// What must be private before a secret is written, and the permission that others must lack.
+    pub(super) fn guard_of_secrets(&self) -> (PathBuf, u32) {
+        let file = fs::canonicalize(&self.file).unwrap_or_else(|_| self.absolute_file());
+        // In a reconfiguration, Apache replaces the file by one that everybody can read.
+        let is_rewritten = Config::valid_part(&self.file.to_string_lossy(), &self.text, &[]).reconfig;
+        match file.parent() {
+            Some(directory) if is_rewritten => (directory.to_owned(), ENTER),
+            Some(_) | None => (file, READ),
+        }
     }
 
     /// Apache's user, or else that of its data.
@@ -63,16 +76,16 @@ fn is_secret(one: &SettingDifference) -> bool {
     one.line_value().is_some_and(|value| !value.is_empty() && has_secret(&one.key, value))
 }
 
-/// Whether only root and this user can read a file.
-fn is_private(path: &Path, user: u32) -> bool {
+/// Whether only root and this user have this `access` to a file or directory.
+fn is_private(path: &Path, access: u32, user: u32) -> bool {
     let Ok(file) = fs::metadata(path) else { return false };
     let is_trusted = |reader: &u32| [0, user].contains(reader);
-    let others_can_read = file.mode() & 0o004 != 0;
+    let is_open_to_others = file.mode() & access != 0;
     // With an access control list, these bits are the most that any of its entries allows.
-    let group_can_read = file.mode() & 0o040 != 0;
+    let is_open_to_group = (file.mode() >> 3) & access != 0;
     let group_is_trusted = access_control_list(path).is_none()
         && accounts::members(file.gid()).is_some_and(|members| members.iter().all(is_trusted));
-    is_trusted(&file.uid()) && !others_can_read && (!group_can_read || group_is_trusted)
+    is_trusted(&file.uid()) && !is_open_to_others && (!is_open_to_group || group_is_trusted)
 }
 
 /// Writes the copy first, because it shows whether a new file can get the access rights of the old one.

@@ -4,6 +4,7 @@ mod access;
 mod accounts;
 mod apache_launch;
 mod apache_release;
+mod apache_service;
 mod check;
 mod comparison;
 mod cron_jobs;

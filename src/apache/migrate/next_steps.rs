@@ -4,16 +4,27 @@ use std::env;
 use std::path::{Path, PathBuf};
 
 use super::accounts::user_name;
-use super::apache_launch::{DEBIAN_UNIT, RunningApache, starts_apache};
+use super::apache_launch::RunningApache;
+use super::apache_service::{DEPENDENCIES, files_of_dependants, service_of_file};
 use super::comparison::shown;
-use super::takeover::Takeover;
-use super::units::ServiceUnit;
-use crate::config::{Config, HIDDEN, has_secret, is_zookeeper_property};
-use crate::jvm_options::{JVM_VARIABLES, JvmOptions, TOOL_VARIABLE};
+use super::takeover::{Subject, Takeover};
+use crate::config::{Config, HIDDEN, has_secret};
+use crate::jvm_options::JVM_VARIABLES;
 use crate::terminal::shell_word::quoted;
 
-/// The variables in which Apache's and Kafka's scripts take options, and other settings of a start.
-const SCRIPT_VARIABLES: [&str; 5] = ["SERVER_JVMFLAGS", "JVMFLAGS", "KAFKA_OPTS", "EXTRA_ARGS", "KRB5_CONFIG"];
+/// Variables that Apache's or Kafka's script reads, besides those that [`is_for_script`] knows by their form.
+const SCRIPT_VARIABLES: [&str; 10] = [
+    "EXTRA_ARGS",
+    "JAVA_HOME",
+    "JVMFLAGS",
+    "KRB5_CONFIG",
+    "LOG_DIR",
+    "SERVER_JVMFLAGS",
+    "ZK_SERVER_HEAP",
+    "ZOOPIDFILE",
+    "ZOO_DATADIR_AUTOCREATE_DISABLE",
+    "ZOO_LOG_DIR",
+];
 
 impl Takeover<'_> {
     /// Solves the problems that commands can solve, and checks again. `overrides` are the lines that zkd's service needs.
@@ -33,17 +44,17 @@ impl Takeover<'_> {
             let lines: Vec<_> = overrides.iter().map(|line| quoted(line)).collect();
             steps.push(format!("{sudo}mkdir -p {}", quoted(&directory)));
             steps.push(format!(
-                "printf '%s\\n' '' '[Service]' {} | {sudo}tee -a {}",
+                "printf '%s\\n' '' {} | {sudo}tee -a {}",
                 lines.join(" "),
                 quoted(&format!("{directory}/override.conf"))
             ));
             steps.push(format!("{sudo}systemctl daemon-reload"));
         }
         if self.would_expose_secret() {
-            steps.push(format!(
-                "{sudo}chown {} {file}; {sudo}chmod 600 {file}",
-                quoted(&user_name(self.servers_user()))
-            ));
+            let (guard, _) = self.guard_of_secrets();
+            let mode = if guard.is_dir() { 700 } else { 600 };
+            let user = quoted(&user_name(self.servers_user()));
+            steps.push(format!("{sudo}chown {user} {0}; {sudo}chmod {mode} {0}", word(&guard)));
         }
         let mut check = format!("{sudo}{} migrate check", zkd());
         if self.args.config.is_some() {
@@ -67,72 +78,98 @@ impl Takeover<'_> {
         if config.is_distributed() {
             steps.push("# On one server at a time, the leader last:".to_owned());
         }
-        match (self.apaches_service(), self.apache.running()) {
-            // Without a service of zkd, Apache stays enabled: after a reboot, it is better than no server.
-            (Some(name), _) if self.zkd.unit.is_none() => steps.push(format!("{sudo}systemctl stop {name}")),
-            // For Debian's service, `disable` ignores --now.
-            (Some(name), _) => steps.push(format!("{sudo}systemctl stop {name}; {sudo}systemctl disable {name}")),
-            (None, Some(server)) => {
-                let id = server.process.id;
-                steps.push(format!("{sudo}kill {id}; tail --pid={id} -f /dev/null"));
-            }
-            (None, None) => {}
+        if let (Some(apaches), Some(own)) = (self.apaches_service(), &self.zkd.unit) {
+            steps.extend(step_to_redirect(&files_of_dependants(apaches, &self.units), apaches, &own.name));
         }
+        steps.extend(self.steps_to_stop_apache());
         // The data can hold secrets, so the archive goes to a private directory.
         let archive = if self.needs_root() { "/root/" } else { "~/" };
         let mut databases = vec![config.data_dir.as_path(), config.log_dir()];
         databases.dedup();
         let databases: Vec<_> = databases.iter().map(|dir| word(&absolute(dir).join("version-2"))).collect();
-        steps.push(format!("{sudo}tar -chzPf {archive}zookeeper-before.tar.gz {}", databases.join(" ")));
-        steps.extend(self.steps_to_start());
+        steps.push(format!(
+            "{sudo}tar -chzPf {archive}zookeeper-before-$(date +%F-%H%M).tar.gz {}",
+            databases.join(" ")
+        ));
+        if self.zkd.unit.is_some() {
+            steps.push(self.step_to_start());
+        } else {
+            steps.push(format!(
+                "{}setsid {} --config {}{} </dev/null >>zkd.log 2>&1 &",
+                self.as_servers_user(),
+                word(&env::current_exe().unwrap_or_else(|_| "zkd".into())),
+                word(&self.absolute_file()),
+                self.stated_settings()
+            ));
+            steps.push(self.wait_for_health());
+        }
         steps
     }
 
-    /// Starts zkd, and waits until the ensemble is healthy.
-    pub(super) fn steps_to_start(&self) -> Vec<String> {
+    fn steps_to_stop_apache(&self) -> Vec<String> {
         let sudo = sudo();
-        let file = word(&self.absolute_file());
-        let start = match &self.zkd.unit {
-            Some(unit) => format!("{sudo}systemctl enable --now {}", short_name(&unit.name)),
-            None => format!(
-                "{}setsid {} --config {file}{} </dev/null >>zkd.log 2>&1 &",
-                self.as_servers_user(),
-                word(&env::current_exe().unwrap_or_else(|_| "zkd".into())),
-                self.stated_settings()
-            ),
-        };
-        vec![start, format!("{sudo}{} status --wait 5m --only-members --config {file}", zkd())]
+        if let Some(name) = self.apaches_service().map(short_name) {
+            return match self.zkd.unit {
+                // For Debian's service, `disable` ignores --now.
+                Some(_) => vec![format!("{sudo}systemctl stop {name}; {sudo}systemctl disable {name}")],
+                // Apache stays enabled, because after a reboot it is better than no server.
+                None => vec![format!("{sudo}systemctl stop {name}")],
+            };
+        }
+        let Some(RunningApache { process, .. }) = self.apache.running() else { return Vec::new() };
+        let wait = format!("tail --pid={} -f /dev/null", process.id);
+        match process.service() {
+            Some(supervisor) if process.has_parent() => {
+                vec![format!("# Stop Apache through {supervisor}, which would start it again after a kill."), wait]
+            }
+            Some(_) | None => vec![format!("{sudo}kill {}; {wait}", process.id)],
+        }
+    }
+
+    /// Starts zkd's service. A failed start must not be followed by "Healthy" from another server at that port.
+    pub(super) fn step_to_start(&self) -> String {
+        match &self.zkd.unit {
+            Some(unit) => {
+                format!("{}systemctl enable --now {} && {}", sudo(), short_name(&unit.name), self.wait_for_health())
+            }
+            None => "# Start zkd in your usual way, with its usual options.".to_owned(),
+        }
+    }
+
+    fn wait_for_health(&self) -> String {
+        format!("{}{} status --wait 5m --only-members --config {}", sudo(), zkd(), word(&self.absolute_file()))
     }
 
     /// Stops zkd, and starts Apache as it runs now.
     pub(super) fn steps_to_roll_back(&self) -> Vec<String> {
         let sudo = sudo();
-        let stop = match &self.zkd.unit {
-            Some(unit) => format!("{sudo}systemctl disable --now {}", short_name(&unit.name)),
-            None => "# Stop zkd, and wait until its process has exited.".to_owned(),
-        };
-        let start = match self.apaches_service() {
+        let mut steps = Vec::new();
+        if let (Some(apaches), Some(own)) = (self.apaches_service(), &self.zkd.unit) {
+            let present = if self.subject == Subject::Apache { apaches } else { &own.name };
+            steps.extend(step_to_redirect(&files_of_dependants(present, &self.units), &own.name, apaches));
+        }
+        let stop =
+            self.zkd.unit.as_ref().map(|unit| format!("{sudo}systemctl disable --now {}", short_name(&unit.name)));
+        let start = match self.apaches_service().map(short_name) {
             Some(name) => Some(format!("{sudo}systemctl enable {name}; {sudo}systemctl start {name}")),
             None => self.apache.running().and_then(|server| self.script_that_starts(server)),
         };
-        vec![stop, start.unwrap_or_else(|| "# Start Apache as you did before, with the same options.".to_owned())]
+        let is_complete = stop.is_some() && start.as_ref().is_some_and(|start| !start.contains(HIDDEN));
+        steps.push(stop.unwrap_or_else(|| "Stop zkd, and wait until its process has exited.".to_owned()));
+        steps.push(start.unwrap_or_else(|| "Start Apache as you did before, with the same options.".to_owned()));
+        if is_complete {
+            return steps;
+        }
+        // Pasted into a shell, one half would leave no server, or two.
+        steps.iter().map(|step| format!("# {step}")).collect()
     }
 
-    /// Once Apache has stopped, its service is the only installed one that can start it with this file.
-    pub(super) fn apaches_service(&self) -> Option<String> {
+    /// The name of the unit that starts Apache with this file.
+    pub(super) fn apaches_service(&self) -> Option<&str> {
         if self.apache.is_seen() {
-            return self.apache.unit.as_deref().map(short_name);
+            return self.apache.unit.as_deref();
         }
-        let names_file = |unit: &&ServiceUnit| {
-            let command = unit.command();
-            starts_apache(&command) && command.words.iter().any(|word| command.names(word, &self.file))
-        };
-        let is_apaches = |unit: &&ServiceUnit| unit.name == DEBIAN_UNIT || starts_apache(&unit.command());
-        let candidates: Vec<_> = self.units.iter().filter(is_apaches).collect();
-        match candidates.as_slice() {
-            [only] => Some(short_name(&only.name)),
-            _ => candidates.into_iter().find(names_file).map(|unit| short_name(&unit.name)),
-        }
+        service_of_file(&self.file, &self.units).map(|unit| unit.name.as_str())
     }
 
     /// The call of Apache's or Kafka's script, with the variables that the server has now.
@@ -149,15 +186,15 @@ impl Takeover<'_> {
         };
         let command = &server.process.command;
         let mut variables = String::new();
-        for name in JVM_VARIABLES.into_iter().chain(SCRIPT_VARIABLES) {
-            if let Some(value) = command.variables.get(name).filter(|value| !value.trim().is_empty()) {
+        for (name, value) in &command.variables {
+            if is_for_script(name) && !value.trim().is_empty() {
                 variables += &format!("{name}={} ", quoted(&without_secrets(value)));
             }
         }
-        let directory = word(command.directory.as_deref()?);
-        let start = format!("{}env -C {directory} {variables}{call}", self.as_servers_user());
-        // A start with a placeholder for a password would be worse than none.
-        Some(if start.contains(HIDDEN) { format!("# Fill in what is hidden: {start}") } else { start })
+        // A JVM that may not enter the directory in which it was started stays in this temporary one.
+        let is_temporary = |dir: &&Path| dir.to_string_lossy().starts_with("/tmp/hsperfdata_");
+        let directory = command.directory.as_deref().filter(|dir| !is_temporary(dir)).unwrap_or_else(|| Path::new("/"));
+        Some(format!("{}env -C {} {variables}{call}", self.as_servers_user(), word(directory)))
     }
 
     fn stated_settings(&self) -> String {
@@ -179,17 +216,45 @@ impl Takeover<'_> {
     }
 }
 
-/// A variable with JVM options. If one of them has a secret, the value lacks all that is not a setting of ZooKeeper.
-fn without_secrets(value: &str) -> String {
-    let jvm = JvmOptions::of_jvm(&[], &|name| (name == TOOL_VARIABLE).then(|| value.to_owned()), &|_| PathBuf::new());
-    let properties = jvm.properties();
-    let has_agent = value.contains("-javaagent:") || value.contains("-agent");
-    if jvm.unreadable.is_empty() && !has_agent && !properties.iter().any(|(name, value)| has_secret(name, value)) {
-        return value.to_owned();
+/// Makes the services in `files` depend on the unit `to` instead of `from`, so that they neither stop with it nor start it.
+fn step_to_redirect(files: &[PathBuf], from: &str, to: &str) -> Option<String> {
+    if files.is_empty() {
+        return None;
     }
-    let settings = properties.iter().filter(|(name, _)| is_zookeeper_property(name));
-    let settings: Vec<_> = settings.map(|(name, value)| format!("-D{}", shown(name, value))).collect();
-    settings.join(" ")
+    let script = format!(r"/^({}|After)=/s/([= ]){}/\1{to}/", DEPENDENCIES.join("|"), from.replace('.', r"\."));
+    let files: Vec<_> = files.iter().map(|file| word(file)).collect();
+    Some(format!(
+        "{0}sed -E -i --follow-symlinks {1} {2}; {0}systemctl daemon-reload",
+        sudo(),
+        quoted(&script),
+        files.join(" ")
+    ))
+}
+
+fn is_for_script(variable: &str) -> bool {
+    let is_kafkas = variable.starts_with("KAFKA_") && variable.ends_with("_OPTS");
+    is_kafkas
+        || variable.starts_with("JMX")
+        || JVM_VARIABLES.contains(&variable)
+        || SCRIPT_VARIABLES.contains(&variable)
+}
+
+/// A variable with JVM options, with a placeholder for each password and for the arguments of each agent.
+fn without_secrets(options: &str) -> String {
+    let mut words = Vec::new();
+    let mut is_in_secret = false;
+    for word in options.split_whitespace() {
+        let option = word.trim_start_matches(['"', '\'']);
+        // In quotes, a secret can have spaces.
+        if is_in_secret && !option.starts_with('-') {
+            continue;
+        }
+        let (name, value) = option.split_once('=').unwrap_or((option, ""));
+        let is_agent = name.starts_with("-javaagent:") || name.starts_with("-agent");
+        is_in_secret = !value.is_empty() && (is_agent || has_secret(name.trim_start_matches("-D"), value));
+        words.push(if is_in_secret { format!("{name}={HIDDEN}") } else { word.to_owned() });
+    }
+    words.join(" ")
 }
 
 /// The user who has called this command with sudo, or without root's rights, needs sudo for the next ones.
@@ -212,4 +277,17 @@ fn absolute(path: &Path) -> PathBuf {
 
 fn word(path: &Path) -> String {
     quoted(&path.to_string_lossy())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_secrets_of_a_variable_are_hidden() {
+        let options = "-Xmx1g '-Dzookeeper.ssl.keyStore.password=a b' -javaagent:x.jar=hush -Dzookeeper.snapCount=7";
+        let expected =
+            "-Xmx1g -Dzookeeper.ssl.keyStore.password=(hidden) -javaagent:x.jar=(hidden) -Dzookeeper.snapCount=7";
+        assert_eq!(without_secrets(options), expected);
+    }
 }

@@ -138,6 +138,12 @@ impl RunningProcess {
         })
     }
 
+    /// Whether its parent is still there, and so may start it again.
+    pub(super) fn has_parent(&self) -> bool {
+        let status = self.read("status").unwrap_or_default();
+        status.lines().any(|line| line.strip_prefix("PPid:").is_some_and(|parent| parent.trim() != "1"))
+    }
+
     /// The system service in which it runs. That may be a supervisor's, or cron's.
     pub(super) fn service(&self) -> Option<String> {
         let groups = self.read("cgroup")?;

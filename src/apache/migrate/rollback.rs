@@ -45,7 +45,7 @@ pub(super) fn advice(
     for one in comparison.others.iter().filter(|one| one.apache.is_none()) {
         let Some(value) = value(&one.key) else { continue };
         advice.push(match property_of(&one.key) {
-            Some(property) => format!("Apache needs the option -D{}", shown(&property, value)),
+            Some(property) => format!("Apache must have the option -D{}", shown(&property, value)),
             None => format!("Apache needs the line {}", shown(&one.key, value)),
         });
     }

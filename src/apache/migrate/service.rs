@@ -1,21 +1,24 @@
 //! Compares zkd's systemd service with how Apache runs, and finds the directives that the service lacks.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
 use super::access::UsedPath;
 use super::accounts::{Account, group_id, group_name, user_name};
+use super::apache_service::dependants;
 use super::report::MigrationReport;
 use super::takeover::{Subject, Takeover};
 use super::units::{ServiceUnit, unit_word};
 use super::zkd_launch::started_file;
 use crate::config::Config;
 
+/// The only directive of the drop-in that belongs into the section `[Unit]`.
+const MOUNTS: &str = "RequiresMountsFor";
 /// Directives that keep clients out, which zkd's service must not lack.
 const NETWORK_FILTERS: [&str; 2] = ["IPAddressAllow", "IPAddressDeny"];
 /// Directives that give a service other files than the check sees.
 const OTHER_ROOTS: [&str; 3] = ["RootDirectory", "RootImage", "TemporaryFileSystem"];
-/// Directives with which a unit starts another one.
-const DEPENDENCIES: [&str; 4] = ["Requires", "Wants", "BindsTo", "PartOf"];
 
 /// What is wrong with zkd's service, and the lines of a drop-in that correct it.
 #[derive(Default)]
@@ -25,6 +28,19 @@ struct Findings {
 }
 
 impl Findings {
+    fn drop_in(&self) -> Vec<String> {
+        let (of_unit, of_service): (Vec<_>, Vec<_>) =
+            self.lines.iter().cloned().partition(|line| line.starts_with(MOUNTS));
+        let mut text = Vec::new();
+        for (header, lines) in [("[Unit]", of_unit), ("[Service]", of_service)] {
+            if !lines.is_empty() {
+                text.push(header.to_owned());
+                text.extend(lines);
+            }
+        }
+        text
+    }
+
     fn add(&mut self, problem: String, lines: impl IntoIterator<Item = String>) {
         self.problems.push(problem);
         for line in lines {
@@ -48,6 +64,7 @@ impl Takeover<'_> {
         if let Some(unit) = &self.zkd.unit {
             self.check_command(unit, &mut findings);
             self.check_user(unit, &used, &mut findings);
+            self.check_mounts(unit, config, &mut findings);
             check_sandbox(unit, &used, &mut findings);
         } else {
             let mut with_shipped_unit = Findings::default();
@@ -60,8 +77,9 @@ impl Takeover<'_> {
                 lines => report.warnings.push(format!("{text}: zkd's unit would need {}", lines.join(" and "))),
             }
         }
+        let drop_in = findings.drop_in();
         report.problems.extend(findings.problems);
-        findings.lines
+        drop_in
     }
 
     /// Apache does not lock its data, so nothing may start it beside zkd.
@@ -78,22 +96,44 @@ impl Takeover<'_> {
             }
             return;
         };
-        for unit in &self.units {
-            if let Some(key) = DEPENDENCIES.iter().find(|key| unit.list(key).contains(apaches)) {
-                report.warnings.push(format!(
-                    "{} has {key}={apaches}, so it may stop with Apache and start Apache again; name zkd's service there instead",
-                    unit.name
-                ));
+        let way =
+            if self.zkd.unit.is_some() { "the printed commands make it depend on zkd" } else { "remove that first" };
+        for ServiceUnit { name, .. } in dependants(apaches, &self.units) {
+            report
+                .warnings
+                .push(format!("{name} depends on {apaches}, so it would stop with Apache or start it again; {way}"));
+        }
+    }
+
+    fn apaches_unit(&self) -> Option<&ServiceUnit> {
+        let name = self.apaches_service().filter(|_| self.subject == Subject::Apache)?;
+        self.units.iter().find(|unit| unit.name == name)
+    }
+
+    /// A server that starts before its disk is mounted would serve an empty database.
+    fn check_mounts(&self, own: &ServiceUnit, config: &Config, findings: &mut Findings) {
+        let Some(apaches) = self.apaches_unit() else { return };
+        let mut units = ["Requires", "BindsTo", "After"].iter().flat_map(|key| apaches.list(key));
+        if apaches.list(MOUNTS).is_empty() && !units.any(|name| name.ends_with(".mount")) {
+            return;
+        }
+        let device = |path: &Path| Some(path.metadata().ok()?.dev());
+        let awaited: Vec<_> = own.list(MOUNTS).iter().map(Path::new).chain([Path::new("/")]).map(device).collect();
+        for dir in [&config.data_dir, config.log_dir()] {
+            if let Ok(dir) = dir.canonicalize()
+                && !awaited.contains(&device(&dir))
+            {
+                let problem =
+                    format!("{} waits for its disks, and {} not for that of {}", apaches.name, own.name, dir.display());
+                findings.add(problem, [format!("{MOUNTS}={}", unit_word(&dir.to_string_lossy()))]);
             }
         }
     }
 
     fn check_network_filters(&self, findings: &mut Findings) {
-        let Some(apaches) = self.units.iter().find(|unit| Some(&unit.name) == self.apache.unit.as_ref()) else {
-            return;
-        };
+        let Some(apaches) = self.apaches_unit() else { return };
         let is_kept = self.zkd.unit.as_ref().is_some_and(|own| !own.list("IPAddressDeny").is_empty());
-        if self.subject == Subject::Apache && !apaches.list("IPAddressDeny").is_empty() && !is_kept {
+        if !apaches.list("IPAddressDeny").is_empty() && !is_kept {
             let problem =
                 format!("{} keeps addresses out with IPAddressDeny, and no service of zkd does", apaches.name);
             findings.add(problem, NETWORK_FILTERS.map(|key| format!("{key}={}", apaches.list(key).join(" "))));

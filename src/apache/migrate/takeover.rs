@@ -10,12 +10,13 @@ use anyhow::{Context, bail};
 use super::CheckArgs;
 use super::accounts::Account;
 use super::apache_launch::{ApacheLaunch, DEBIAN_CONFIG, RunningApache, has_debians_script};
+use super::apache_service::service_of_file;
 use super::comparison::{Knowledge, SettingsComparison, property_of};
 use super::processes::{RunningProcess, is_same_file, lock_holder};
 use super::units::ServiceUnit;
 use super::zkd_launch::{ZkdLaunch, started_file};
 use crate::apache::script::container_settings;
-use crate::config::{ApacheView, Config, is_wildcard, parse_size};
+use crate::config::{ApacheView, Config, absolute_path, is_wildcard, parse_size};
 use crate::database::storage::last_logged::read_last_logged;
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::snapshot_files::list_snapshots;
@@ -76,6 +77,8 @@ impl<'a> Takeover<'a> {
         let subject = match (&running, locker) {
             (Some(_), _) => Subject::Apache,
             (None, Some(_)) => Subject::RunningZkd,
+            // After a rollback, Apache may have run with new options, and logged nothing.
+            (None, None) if service_of_file(&file, &units).is_some_and(ServiceUnit::is_enabled) => Subject::Apache,
             (None, None) => last_writer(database(&config.data_dir), database(config.log_dir())),
         };
 
@@ -126,14 +129,15 @@ impl<'a> Takeover<'a> {
 
     /// What follows from the server's working directory and its memory limit, which are not those of this process.
     fn settings_of_service(&self) -> Vec<(String, String)> {
-        let (Some(directory), Ok(mut view)) = (&self.zkd.directory, ApacheView::new("", &self.text, &[])) else {
-            return Vec::new();
-        };
-        view.resolve_paths(directory, true);
-        let paths = view.differences(&[]).into_iter().filter_map(|one| Some((one.key, one.apache?.0.clone())));
-        let mut settings: Vec<_> = paths.collect();
+        let config = Config::valid_part(&self.file.to_string_lossy(), &self.text, &[]);
+        let mut settings = Vec::new();
+        if let Some(directory) = &self.zkd.directory {
+            for (key, value) in config.written.effective() {
+                settings.extend(absolute_path(key, value, directory).map(|path| (key.to_owned(), path)));
+            }
+        }
         if let Some(unit) = &self.zkd.unit
-            && !view.own_lines().any(|key| key.ends_with("memoryMaxBytes"))
+            && config.memory.memory_bytes_max.is_none()
         {
             let limits =
                 ["MemoryMax", "MemoryHigh", "MemoryLimit"].iter().filter_map(|key| parse_size(unit.value(key)?));

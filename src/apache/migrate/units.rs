@@ -25,6 +25,8 @@ const DIRECTORIES: [&str; 9] = [
 #[derive(Clone, Debug)]
 pub(super) struct ServiceUnit {
     pub(super) name: String,
+    /// Its file and its drop-ins.
+    pub(super) files: Vec<PathBuf>,
     /// The values of each directive since its last reset by an empty value.
     directives: BTreeMap<String, Vec<String>>,
 }
@@ -39,9 +41,9 @@ impl ServiceUnit {
             let places = [format!("{name}.d"), "service.d".to_owned()];
             let directories = places.iter().flat_map(|place| DIRECTORIES.map(|dir| root.join(dir).join(place)));
             let drop_ins = files_in(directories, ".conf");
-            let texts: Vec<_> =
-                [file].into_iter().chain(drop_ins.into_values()).filter_map(|file| text_of(&file)).collect();
-            Some(Self::parse(&name, &texts.join("\n\n")))
+            let files: Vec<_> = [file].into_iter().chain(drop_ins.into_values()).collect();
+            let texts: Vec<_> = files.iter().filter_map(|file| text_of(file)).collect();
+            Some(Self { files, ..Self::parse(&name, &texts.join("\n\n")) })
         };
         files.into_iter().filter_map(unit).collect()
     }
@@ -60,7 +62,14 @@ impl ServiceUnit {
                 }
             }
         }
-        Self { name: name.to_owned(), directives }
+        Self { name: name.to_owned(), files: Vec::new(), directives }
+    }
+
+    /// Whether a target starts it at boot.
+    pub(super) fn is_enabled(&self) -> bool {
+        let entries = fs::read_dir("/etc/systemd/system").into_iter().flatten().flatten().map(|entry| entry.path());
+        let mut wanted = entries.filter(|entry| entry.extension().is_some_and(|ending| ending == "wants"));
+        wanted.any(|directory| directory.join(&self.name).is_symlink())
     }
 
     /// The value of a directive that has only one.

@@ -165,11 +165,10 @@ impl ApacheView {
     /// Makes relative paths absolute, for a server that may not run in Apache's working directory. Those in the file are left as
     /// they are unless `in_file`.
     pub fn resolve_paths(&mut self, directory: &Path, in_file: bool) {
-        for (_, setting) in self.values.iter_mut().filter(|(key, _)| PATH_KEYS.iter().any(|end| key.ends_with(end))) {
-            let path = setting.value.trim_start_matches('=').trim_start_matches("file:");
+        for (key, setting) in &mut self.values {
             let is_wanted = in_file || setting.place == SettingSource::CommandLine;
-            if is_wanted && !path.is_empty() && !path.starts_with(['/', '$', '~']) && !path.contains(':') {
-                setting.value = directory.join(path.trim_start_matches("./")).display().to_string();
+            if is_wanted && let Some(path) = absolute_path(key, &setting.value, directory) {
+                setting.value = path;
             }
         }
     }
@@ -272,6 +271,15 @@ pub fn with_settings(bytes: &[u8], differences: &[SettingDifference]) -> Vec<u8>
         );
     }
     mark.iter().copied().chain(text.chars().map(|c| c as u8)).collect()
+}
+
+/// What a setting means for a server that runs in `directory`. `None` unless it is a relative path.
+#[must_use]
+pub fn absolute_path(key: &str, value: &str, directory: &Path) -> Option<String> {
+    let path = value.trim_start_matches('=').trim_start_matches("file:");
+    let is_relative = !path.is_empty() && !path.starts_with(['/', '$', '~']) && !path.contains(':');
+    let is_path = PATH_KEYS.iter().any(|end| key.ends_with(end));
+    (is_path && is_relative).then(|| directory.join(path.trim_start_matches("./")).display().to_string())
 }
 
 fn usual_name(key: &str) -> &str {

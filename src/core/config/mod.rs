@@ -50,7 +50,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 pub use admin::{ConsoleAccess, FOUR_LETTER_WORDS};
-pub use apache_view::{ApacheView, AppliedOptions, SettingDifference, with_settings};
+pub use apache_view::{ApacheView, AppliedOptions, SettingDifference, absolute_path, with_settings};
 pub use applications::{AppMode, AppRule, RevokedIdentity};
 pub use changes::{ConfigChanges, SettingChange};
 pub use client::{ClientConfig, ClientSaslConfig};

@@ -6,7 +6,7 @@ In a Debian that boots for this test, Apache runs in three usual ways, and deman
 
     debian   Debian's package and its service
     tarball  zkServer.sh, started by hand as root
-    kafka    Kafka's script in a home directory, with a unit of its own
+    kafka    Kafka's script in a home directory, behind a wrapper, with a disk and a unit of its own on which Kafka's depends
 
 Debian's zkServer.sh and a short stand-in for Kafka's scripts are used, unless --tarball and --kafka name unpacked releases,
 whose `bin` is used then. Needs root.
@@ -156,28 +156,35 @@ def check_kafka(options) -> str:
         else:
             host.write(home + "/bin/zookeeper-server-start.sh", KAFKAS_SCRIPT)
         host.write(home + "/config/zookeeper.properties", "dataDir=/home/kafka/data\nclientPort=2181\nadmin.enableServer=false\n")
-        unit = f"""[Service]
+        unit = """[Unit]
+            RequiresMountsFor=/home/kafka/data
+            [Service]
             User=kafka
             EnvironmentFile=/etc/default/coordinator
             IPAddressDeny=192.0.2.0/24
-            ExecStart={home}/bin/zookeeper-server-start.sh {home}/config/zookeeper.properties
+            Restart=always
+            ExecStart=/home/kafka/run
             [Install]
             WantedBy=multi-user.target
             """
         host.write("/etc/systemd/system/coordinator.service", unit.replace("IPAddressDeny", "#"))
-        host.write("/etc/systemd/system/kafka.service", "[Unit]\nRequires=coordinator.service\n[Service]\nExecStart=/bin/true\n")
+        host.write("/etc/systemd/system/kafka.service", "[Unit]\nRequires=coordinator.service\n[Service]\nExecStart=sleep infinity\n")
+        host.write("/home/kafka/run", "#!/bin/sh\n%s/bin/zookeeper-server-start.sh %s/config/zookeeper.properties | cat\n" % (home, home))
         host.write("/etc/default/coordinator", "KAFKA_OPTS=%s\n" % QUICK)
-        debian.run(f"""set -e; useradd kafka; chown -R kafka: /home/kafka; chmod 700 /home/kafka; chmod +x {home}/bin/*
+        debian.run(f"""set -e; mkdir /home/kafka/data; mount -t tmpfs none /home/kafka/data
+            useradd kafka; chown -R kafka: /home/kafka; chmod 700 /home/kafka; chmod +x {home}/bin/* /home/kafka/run
             systemctl enable --now coordinator""")
-        assert "kafka.service has Requires=coordinator.service" in host.expect_unchanged_server_ready()
+        assert "kafka.service depends on coordinator.service" in host.expect_unchanged_server_ready()
         is_ready, report = host.check("--config /etc/zookeeper/conf/zoo.cfg")
         assert not is_ready and "runs with %s/config/zookeeper.properties" % home in report, report
 
         host.write("/etc/systemd/system/coordinator.service", unit)
         host.write("/etc/default/coordinator", "KAFKA_OPTS=%s %s\n" % (QUICK, LOGIN))
         host.install_service()
-        debian.run("systemctl restart coordinator")
+        debian.run("systemctl restart coordinator; systemctl start kafka")
         host.migrate_and_roll_back()
+        assert debian.run("systemctl is-active kafka; grep Requires /etc/systemd/system/kafka.service") == "active\nRequires=coordinator.service"
+        assert "/home/kafka/data" in debian.run("systemctl show --property RequiresMountsFor zkd")
         assert debian.run("systemctl show --value --property IPAddressDeny zkd") == "192.0.2.0/24"
     return "kafka: a server with its own unit and user is ready, and keeps a login requirement in both directions"
 
