@@ -277,7 +277,7 @@ func checkCatchUpInModel(h *History, v *Verdict) {
 		}
 		connect, request := records[0], records[at]
 		for _, c := range lastChanges(changes.between(request.Watches.Since, request.Zxid), lastingWatches(request)) {
-			// The limits in docs/limits.md and docs/operations.md.
+			// The limits in docs/client-behaviour.md.
 			isOld := c.txn.time < h.wallMs(request.Return)-connect.TimeoutMs
 			isInSnapshot := h.log.hasSnapshot(request.Server, c.txn.zxid, request.Zxid)
 			if isOld || c.event == eventDeleted && (isInSnapshot || slices.Contains(request.Watches.Missing, c.path)) {
