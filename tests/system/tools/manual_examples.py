@@ -135,7 +135,7 @@ def operations(record: Record, lab: Lab) -> None:
     reader.sh("zkd leader move 2")
     for name in MEMBERS:
         append(lab[name], CONFIG, "maxClientCnxns=200\ninitLimit=20\n")
-    reader.run("operations.md: Reload the configuration")
+    reader.run("reloading.md: Reload the configuration")
 
     # Each client knows only one other server, so a rebalance does not depend on its choice.
     clients = [connect_client(reader, servers) for servers in ["zk1:2181,zk2:2181", "zk3:2181,zk2:2181"] * 6]
@@ -149,7 +149,7 @@ def operations(record: Record, lab: Lab) -> None:
         client.communicate()
 
     on_member = Reader(record, lab["zk1"])
-    on_member.run("operations.md: Purge old snapshots and transaction logs")
+    on_member.run("disk-space.md: Purge old snapshots and transaction logs")
     on_member.sh("mkdir -p /path/to/new; ln -s /usr/local/bin/zkd /path/to/new")
     on_member.run("upgrading.md: Before you upgrade")
     lab["zk3"].sh("systemctl stop zkd")
