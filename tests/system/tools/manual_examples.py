@@ -279,10 +279,10 @@ def backups(record: Record, lab: Lab) -> None:
     reader.run("backup.md: Undelete a subtree")
     assert "\nfast\n" in reader.sh("printf '%s\\n' 'sync /' 'get /app' | zkd cli")
     reader.run("backup.md: Restore from a data directory")
-    reader.run("backup.md: Inspect transaction logs and snapshots")
+    reader.run("inspecting.md: Inspect transaction logs and snapshots")
     reader.sh("zkd --set clientPort=2182 --set dataDir=other --set admin.enableServer=false &>/run/other.log & "
               "zkd status --wait 60 localhost:2182")
-    reader.run("backup.md: Export and import a subtree")
+    reader.run("export.md: Export and import a subtree")
     for name in MEMBERS:
         lab[name].sh("systemctl stop zkd")
     reader.run("backup.md: Restore")
