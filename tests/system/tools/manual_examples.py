@@ -32,7 +32,6 @@ MEMBERS = ("zk1", "zk2", "zk3")
 CONFIG = "/etc/zookeeper/conf/zoo.cfg"
 ADDRESS_LINE = re.compile(r"^127\.0\.0\.1:\d+\n", re.M)
 NOT_RUN = {
-    "applications.md: Run the tests": "downloads whole systems, and takes 90 minutes",
     "backup.md: Run it as a service": "needs systemd; deployment/packages.py enables that service",
     "backup-storage.md: Back up to object storage": "needs an AWS account; storage/backup_bucket.py uses a local S3 server",
     "containers.md: Get the images": "needs Docker; deployment/compose.py loads the images into Podman",
@@ -44,6 +43,7 @@ NOT_RUN = {
     "installation.md: Install from the tarball": "deployment/packages.py runs it as it is written",
     "installation.md: Build the packages": "compiles for minutes; deployment/packages.py runs scripts/release",
     "installation.md: Deploy on Kubernetes": "needs a registry and Kubernetes; see deployment/kubernetes.py",
+    "systems.md: Run the tests": "downloads whole systems, and takes 90 minutes",
     "testing.md: Install with pip": "compiles for minutes; see deployment/wheel.py",
     "upgrading.md: Tarball or binary": "deployment/packages.py runs it as it is written",
     "upgrading.md: Kubernetes with Helm": "needs Kubernetes; see deployment/helm_upgrades.py",
