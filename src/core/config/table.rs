@@ -102,7 +102,7 @@ settings! {
 
         in "storage"
         /// Number of transactions between snapshots, randomly reduced by up to half. Unless it is set,
-        /// [the size of the tree matters too](operations.md#when-snapshots-are-written).
+        /// [the size of the tree matters too](disk-space.md#when-snapshots-are-written).
         snapshot_txns: Option<u64> = optional("snapCount", "100000, more for a large tree", |v| at_least(v, 2));
         /// Amount of transaction log between snapshots, in KiB. 0 or less disables this trigger. The default grows only if
         /// `snapCount` is not set.
@@ -113,7 +113,7 @@ settings! {
         log_preallocation_bytes: u64 = key("preAllocSize", "65536", kibibytes);
         /// Interval at which old snapshots and logs are purged: a number of hours, or a duration such as `10m`. 0 means never.
         purge_interval: Option<Duration> = key("autopurge.purgeInterval", "0", interval).file_only();
-        /// Number of snapshots that a purge retains, at least 3. Fewer are kept [if the volume would be full](operations.md#when-disk-space-gets-short).
+        /// Number of snapshots that a purge retains, at least 3. Fewer are kept [if the volume would be full](disk-space.md#when-disk-space-gets-short).
         purge_keep: usize = key("autopurge.snapRetainCount", "3", |v| at_least(v, 3)).file_only();
         /// Compression for snapshots: `gz` or `snappy`.
         snapshot_compression: Compression = unset("snapshot.compression.method", "", compression);
@@ -152,7 +152,7 @@ settings! {
         extended_types: bool = key("extendedTypesEnabled", "false", flag).must_match(Value);
         /// Reads TTL znodes written by ZooKeeper 3.5.3. Requires `extendedTypesEnabled`.
         emulate_353: bool = key("emulate353TTLNodes", "false", flag).must_match(Value);
-        /// Sends persistent watches [the changes that they missed](operations.md#persistent-watches-catch-up) while their client was disconnected.
+        /// Sends persistent watches [the changes that they missed](client-behaviour.md#persistent-watches-catch-up) while their client was disconnected.
         watches_catch_up: bool = key("persistentWatchCatchUp", "true", flag).zkd().shared();
         /// Rejects writes that exceed a [hard quota](overload.md#quotas).
         enforce_quota: bool = key("enforceQuota", "false", flag).protection(Quotas).must_match(Value);
@@ -276,7 +276,7 @@ settings! {
         /// With three voters, [a write at a follower takes one round trip](replication.md#early-commit) instead of two. A read at
         /// the leader without `sync` may then miss a write that was just acknowledged. The leader's value applies.
         commits_early: bool = key("earlyCommit", "false", flag).zkd();
-        /// Keeps [clients connected during a change of leader](operations.md#what-clients-see-during-a-change-of-leader).
+        /// Keeps [clients connected during a change of leader](client-behaviour.md#a-change-of-leader).
         keeps_connections: bool = key("keepClientConnections", "true", flag).zkd();
         /// Timeout for connecting to the leader, and for SASL authentication there, in ticks.
         connect_limit: Option<u32> = unset("connectToLearnerMasterLimit", "`initLimit`", limit).file_only();
@@ -306,7 +306,7 @@ settings! {
         ack_latency_every: u64 = key("leader.ackLoggingFrequency", "1000", |v| at_least(v, 0));
 
         in "syncing"
-        /// Number of transactions kept for learners that reconnect, within [a memory limit](overload.md#limits). The minimum is 500.
+        /// Number of transactions kept for learners that reconnect, within [a memory limit](limits.md#how-memory-is-divided). The minimum is 500.
         commit_log_count: usize = key("commitLogCount", "500", |v| at_least(v, 500));
         /// A learner catches up from the log files if it lacks at most this fraction of the snapshot's size. That threshold is
         /// kept between 4 and 128 MiB, unlike in Apache. -1 means never.
