@@ -41,12 +41,12 @@ def add_sample(layer: Layer, directory: str) -> None:
     layer.file(f"{directory}/zoo_sample.cfg", (ROOT / "conf/zoo_sample.cfg").read_bytes())
 
 
-def add_official_directories(layer: Layer) -> list[str]:
-    """Returns the programs that run zkd."""
+def add_official_directories(layer: Layer, linked: tuple[str, ...] = OFFICIAL_DIRECTORIES) -> list[str]:
+    """Returns the programs that run zkd. The working directory gets links to the directories in `linked`."""
     home = config()["WorkingDir"].lstrip("/")
     add_directories(layer, USER, home, *OFFICIAL_DIRECTORIES)
     # Through these links, a relative path such as dataDir=data leads to a volume.
-    for name in OFFICIAL_DIRECTORIES:
+    for name in linked:
         add_link(layer, f"{home}/{name}", name)
     add_sample(layer, "conf")
     scripts = [f"{directory}/{name}" for directory in ("usr/local/bin", f"{home}/bin") for name in SCRIPTS]
@@ -68,12 +68,15 @@ def minimal(layer: Layer) -> None:
 
 
 def official(layer: Layer) -> None:
-    for program in add_official_directories(layer):
+    # The official image does not read the `conf` in its working directory, so a file that is mounted there must not reach /conf.
+    for program in add_official_directories(layer, linked=("data", "datalog", "logs")):
         add_script(layer, program, "own-program")
+    add_sample(layer, config()["WorkingDir"].lstrip("/") + "/conf")
 
 
 def shell(layer: Layer) -> None:
-    official(layer)
+    for program in add_official_directories(layer):
+        add_script(layer, program, "own-program")
     add_directories(layer, USER, *BITNAMI_DATA, *CONFLUENT_DATA)
     add_bitnami_scripts(layer, "entry-point")
     add_script(layer, f"{CONFLUENT_SCRIPTS}/run", "start")

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::image::Tag;
 use super::variables::{ContainerConfig, Variables};
+use crate::apache::script::setting;
 use crate::config::key_of_variable;
 use crate::wire::ids::Sid;
 
@@ -183,6 +184,12 @@ pub(super) fn container_config(variables: &Variables, tag: Tag) -> Result<Contai
         }
     }
     lines.extend(get("ZOO_CFG_EXTRA", "").split_whitespace().map(str::to_owned));
+    let mut warnings = Vec::new();
+    if asks && setting(&lines.0.join("\n"), "sessionRequireClientSASLAuth").as_deref() != Some("true") {
+        let text =
+            "clients need no login, and zkd sets no ACL on / as Bitnami's image does; on new data, set it yourself";
+        warnings.push(text.to_owned());
+    }
     let my_id = variables.get("ZOO_SERVER_ID").map(str::to_owned);
     let logins = (!logins.is_empty()).then_some(logins);
     let first_id = variables.get("ZOO_MIN_SERVER_ID").map(|text| {
@@ -197,6 +204,7 @@ pub(super) fn container_config(variables: &Variables, tag: Tag) -> Result<Contai
         first_id: first_id.transpose()?,
         client_lines,
         logins,
+        warnings,
         ..ContainerConfig::default()
     })
 }

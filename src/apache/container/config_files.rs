@@ -1,5 +1,6 @@
 //! Writes the configuration file and the files beside it, or checks those that the user has mounted.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::{OpenOptionsExt, fchown};
@@ -139,10 +140,15 @@ fn check_existing(
         let usual = directories.data.display();
         warn(&format!("{name} sets dataDir={dir}, so the data are not in {usual}; check that {dir} is on a volume"));
     }
-    let mut wanted: Vec<&str> = logins::demands(&joined(&settings.lines));
+    let has_members = |text: &str| text.lines().any(|line| line.trim_start().starts_with("server."));
+    if has_members(&joined(&settings.lines)) && !has_members(text) && setting(text, "dynamicConfigFile").is_none() {
+        warn(&format!("the servers in the variables have no effect, because {name} already exists; it names none"));
+    }
+    let lines = last_of_each_key(&settings.lines);
+    let mut wanted: Vec<&str> = logins::demands(&joined(&lines));
     // The official image has no variables for security, only ZOO_CFG_EXTRA, and documents that a mounted file replaces it.
     if environment.image != Image::Official {
-        wanted.extend(settings.lines.iter().filter_map(|line| protecting_key(line)));
+        wanted.extend(lines.iter().filter_map(|line| protecting_key(line)));
     }
     if let Some(key) = wanted.into_iter().find(|key| setting(text, key).is_none()) {
         bail!(
@@ -151,6 +157,12 @@ fn check_existing(
         );
     }
     Ok(())
+}
+
+/// A later line replaces an earlier one with the same key.
+fn last_of_each_key(lines: &[String]) -> Vec<String> {
+    let by_key: BTreeMap<_, _> = lines.iter().map(|line| (line.split('=').next(), line)).collect();
+    by_key.into_values().cloned().collect()
 }
 
 /// The key of a line of zoo.cfg, if that line enables authentication or encryption.

@@ -59,7 +59,10 @@ fn reason(environment: &Environment, name: &str) -> String {
             )
         }
         (Tag::Default, None) => format!("zkd does not know this variable; remove it; to change a setting, {how}"),
-        (Tag::Of(_), _) => format!("{} does not read it either; remove it; to change a setting, {how}", own.name()),
+        (Tag::Of(_), Some(owner)) => {
+            format!("{} does not read it either; {}; otherwise remove it, and {how}", own.name(), owner.advice())
+        }
+        (Tag::Of(_), None) => format!("{} does not read it either; remove it; to change a setting, {how}", own.name()),
     }
 }
 

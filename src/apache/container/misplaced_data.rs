@@ -54,7 +54,8 @@ fn refuse_other_directories(environment: &Environment, own: &Directories, mounts
     if let Some(other) = others.iter().find(is_meant) {
         bail!(
             "a volume is mounted for {}, but the data would be in {data}, and be lost with the container, so the server is not \
-             started; {}; if the data need not be kept, remove that mount",
+             started; {}, and copy any data from the previous container's unnamed volumes there; if the data need not be kept, \
+             remove that mount",
             other.path.display(),
             remedy(environment, own, other)
         );
@@ -74,12 +75,22 @@ fn other_directories(environment: &Environment, own: &Directories) -> Vec<OtherD
         let value = environment.variables.get(name).or_else(|| environment.ignored.get(name));
         others.extend(value.map(|dir| OtherDirectory { path: dir.into(), image: None }));
     }
+    // A volume that was made for a directory above or below the one at which it is mounted now.
+    for dir in own.all() {
+        for ancestor in dir.ancestors().filter(|ancestor| ancestor.parent().is_some()) {
+            let near = ["", "data", "zookeeper/data"].map(|below| ancestor.join(below));
+            others.extend(
+                near.into_iter().filter(|path| has_data(path)).map(|path| OtherDirectory { path, image: None }),
+            );
+        }
+    }
     others.retain(|other| own.all().all(|dir| resolved(dir) != resolved(&other.path)));
     others
 }
 
 fn remedy(environment: &Environment, own: &Directories, other: &OtherDirectory) -> String {
-    let dirs: Vec<_> = own.all().map(|dir| dir.display().to_string()).collect();
+    let mut dirs: Vec<_> = own.all().map(|dir| dir.display().to_string()).collect();
+    dirs.dedup();
     let mount = format!("mount the volumes at {}", dirs.join(" and "));
     match other.image {
         Some(image) if environment.tag != Tag::Of(image) => format!("{mount}, or, {}", image.advice()),

@@ -9,6 +9,8 @@ pub(super) enum Storage {
     Container,
     /// In a volume that the engine has made because an image declares it. `docker compose down` drops it.
     UnnamedVolume,
+    /// In a tmpfs, by which the user says that the files need not be kept.
+    Memory,
     /// In something that the user has mounted.
     Volume,
 }
@@ -35,6 +37,8 @@ impl Mounts {
             let (Some(source), Some(point)) = (fields.next(), fields.next()) else { continue };
             let storage = if point == "/" {
                 Storage::Container
+            } else if source == "/" && line.contains(" - tmpfs ") {
+                Storage::Memory
             } else if source.split('/').any(is_generated_name) {
                 Storage::UnnamedVolume
             } else {
@@ -81,11 +85,13 @@ mod tests {
             "1 0 0:50 /vfs/{random} / rw - overlay overlay rw\n\
              2 1 8:1 /docker/volumes/zk_data/_data /no\\040where rw - ext4 /dev/sda1 rw\n\
              3 2 8:1 /docker/volumes/{random}/_data /no\\040where/log rw - ext4 /dev/sda1 rw\n\
+             4 1 0:51 / /scratch rw - tmpfs tmpfs rw\n\
              short\n"
         ));
         let storage = |dir: &str| mounts.storage(Path::new(dir));
         assert_eq!(storage("/no where/data"), Storage::Volume);
         assert_eq!(storage("/no where/log"), Storage::UnnamedVolume);
+        assert_eq!(storage("/scratch/data"), Storage::Memory);
         assert_eq!(storage("/no wherever"), Storage::Container);
     }
 }

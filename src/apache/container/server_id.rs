@@ -7,8 +7,8 @@ use anyhow::{Context, bail};
 
 use super::environment::Environment;
 use super::image::{Image, Tag};
-use super::user;
 use super::variables::ContainerConfig;
+use super::{user, warn};
 use crate::config::Config;
 use crate::terminal::safe_text::Safe;
 use crate::wire::ids::Sid;
@@ -27,6 +27,11 @@ pub(super) fn write(
         let wanted = named.and_then(|id| Sid::parse(id.trim()));
         if environment.image != Image::Confluent || wanted.is_none() || wanted == stored {
             return Ok(());
+        }
+        if let (Some(Sid(stored)), Some(Sid(wanted))) = (stored, wanted) {
+            warn(&format!(
+                "ZOOKEEPER_SERVER_ID changes myid from {stored} to {wanted}; check that this is the right volume"
+            ));
         }
     }
     let own_host = rustix::system::uname().nodename().to_string_lossy().into_owned();

@@ -234,6 +234,12 @@ def check_volumes(podman):
     for mounts in ({}, {"/data": podman.new_file("a script").parent}, {"/data": podman.new_directory(), **new_volumes(podman, BITNAMI)}):
         with podman.run(default, OPEN, mounts) as container:
             container.expect_serving()
+    with podman.run(confluent, CONFLUENT.env, options=["--tmpfs=/var/lib/zookeeper"]) as container:
+        container.expect_serving()
+    [volume] = written_by_apache(podman, BITNAMI).values()
+    for mounts in ({"/bitnami/zookeeper": volume}, {"/bitnami": volume / "zookeeper"}):
+        with podman.run(podman.image("bitnami"), OPEN, mounts) as container:
+            container.expect_refusal("has no data, but")
     return "no server starts on an empty database while its data are elsewhere, and the others start"
 
 
@@ -259,6 +265,21 @@ def check_logins(podman):
     with podman.run(official, {"ZOO_CFG_EXTRA": "snapCount=9"}, {"/conf/zoo.cfg": plain, TEMPLATE: plain}) as container:
         container.expect_serving()
         assert TEMPLATE + " has no effect" in container.log_text()
+    with podman.run(official, {"JVMFLAGS": "@/options"}, {"/options": podman.new_file(LOGIN_FLAGS), **jaas}) as container:
+        container.expect_serving()
+        expect_login_required(container)
+    with podman.run(official, OFFICIAL.members, {"/conf/zoo.cfg": plain}) as container:
+        container.expect_serving()
+        assert "the servers in the variables have no effect" in container.log_text()
+    with podman.run(official, {}, {"/apache-zookeeper-3.9.3-bin/conf/zoo.cfg": podman.new_file("clientPort=2999")}) as container:
+        container.expect_serving()
+    # As Bitnami's image writes it.
+    old = podman.new_file("clientPort=2181\nauthProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n"
+                          "dataDir=/bitnami/zookeeper/data\njava.security.auth.login.config=/etc/jaas.conf\n")
+    admits = {**BITNAMI.login, "ZOO_CFG_sessionRequireClientSASLAuth": "false"}
+    with podman.run(podman.image("bitnami"), admits, {"/opt/bitnami/zookeeper/conf/zoo.cfg": old, **jaas}) as container:
+        container.expect_serving()
+        assert "zkd sets no ACL" in container.log_text()
 
     for model in MODELS:
         volumes = new_volumes(podman, model)
