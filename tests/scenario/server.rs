@@ -305,6 +305,7 @@ impl World {
     fn settle(&mut self, node: Node) {
         let boot = self.servers[&node].boot;
         self.print_warnings(node);
+        self.process(node).peer.check_role_invariants();
         while let Some(output) = self.process(node).peer.poll_output() {
             self.carry_out(node, output);
             if self.servers[&node].process.is_none() || self.servers[&node].boot != boot {

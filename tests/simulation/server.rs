@@ -302,6 +302,9 @@ impl World {
 
     /// Carries out all outputs, checks the invariants, and schedules the next step.
     fn settle(&mut self, node: usize) {
+        if let Some(peer) = self.process(node).program.zkd() {
+            peer.check_role_invariants();
+        }
         let boot = self.boot_of(node);
         loop {
             let Some(output) = self.process(node).program.machine().poll_output() else { break };

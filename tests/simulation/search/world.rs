@@ -339,6 +339,7 @@ impl World {
     fn input(&mut self, id: i64, input: Input) {
         let now = self.clock();
         self.running(id).peer.handle(now, input);
+        self.running(id).peer.check_role_invariants();
         self.carry_out_outputs(id);
     }
 

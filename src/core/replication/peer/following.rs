@@ -9,6 +9,7 @@
 
 mod dialling;
 mod digest_doubt;
+mod invariants;
 mod observers;
 mod serving;
 mod synchronisation;

@@ -17,6 +17,7 @@ mod early_commit;
 mod establishment;
 mod hand_over;
 mod health;
+mod invariants;
 mod support;
 mod unleased;
 

@@ -111,6 +111,11 @@ impl LearnerHandler {
         self.sid.filter(|_| !self.is_observer())
     }
 
+    /// Whether it has accepted the epoch, and has not been sent DIFF, TRUNC or SNAP yet.
+    pub(super) const fn awaits_sync(&self) -> bool {
+        matches!(self.stage, LearnerStage::Unsynced(_))
+    }
+
     /// Whether it has acknowledged NEWLEADER.
     pub(super) fn is_synced(&self) -> bool {
         self.stage >= LearnerStage::Synced

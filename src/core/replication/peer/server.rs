@@ -210,6 +210,18 @@ impl QuorumPeer {
         is_done || self.core.disk_full || self.stop_by.is_some_and(|at| now.instant >= at)
     }
 
+    /// Checks the invariants of a leader or a learner, which hold between any two inputs. It is for tests: a server never calls it.
+    ///
+    /// # Panics
+    /// If an invariant is broken.
+    pub fn check_role_invariants(&self) {
+        match &self.role {
+            Role::Leading(leader) => leader.check_invariants(&self.core),
+            Role::Following(learner) => learner.check_invariants(&self.core),
+            Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+        }
+    }
+
     fn dispatch(&mut self, now: Now, input: Input) -> Outcome {
         match input {
             Input::Connect(connection, request) => self.connect(now, &connection, &request)?,

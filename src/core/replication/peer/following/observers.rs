@@ -27,7 +27,7 @@ pub(crate) struct Observers {
     epoch: Zxid,
     learners: LearnerHandlers,
     /// The last txn that was sent to the observers.
-    passed_on: Zxid,
+    pub(super) passed_on: Zxid,
     ping_at: Instant,
     /// What the leader can do. The observers' writes and heartbeats depend on it.
     leader: PeerFeatures,

@@ -27,7 +27,7 @@ pub(super) struct Serving {
     /// Whether this server acknowledges proposals. Observers do not.
     acknowledges: bool,
     /// Proposals that are logged and not committed yet.
-    pending: VecDeque<Zxid>,
+    pub(super) pending: VecDeque<Zxid>,
     /// The leader's last FLUSHED.
     leader_flushed: Zxid,
     pub(super) clients: Clients,
@@ -78,6 +78,11 @@ impl Serving {
         }
     }
 
+    /// The epoch's zxid before its first txn.
+    pub(super) const fn epoch_start(&self) -> Zxid {
+        Zxid::new(self.epoch, 0)
+    }
+
     /// Logs a proposal.
     pub(super) fn log(&mut self, core: &mut Core, zxid: Zxid, txn: Bytes) {
         core.append(zxid, txn, Origin::NoClientRecorded);
@@ -120,7 +125,7 @@ impl Serving {
         if zxid <= core.log.last {
             return Err(Leave::because(format!("the leader proposed {zxid} after {}", core.log.last)));
         }
-        if !follows(core.log.last.max(Zxid::new(self.epoch, 0)), zxid) {
+        if !follows(core.log.last.max(self.epoch_start()), zxid) {
             return Err(Leave::because(format!(
                 "the leader proposed {zxid} after {}: transactions between them are missing",
                 core.log.last

@@ -26,17 +26,17 @@ use crate::wire::ids::{Epoch, Sid, Zxid};
 /// What the leader has sent before UPTODATE.
 #[derive(Debug, Default)]
 pub(super) struct Synchronisation {
-    epoch: LeaderEpoch,
-    step: SyncStep,
+    pub(super) epoch: LeaderEpoch,
+    pub(super) step: SyncStep,
     pub(super) is_by_snapshot: bool,
     /// Txns that are not logged yet.
-    received: VecDeque<LoggedTxn>,
+    pub(super) received: VecDeque<LoggedTxn>,
     /// The last txn that was received, or that this server had before.
-    last: Zxid,
+    pub(super) last: Zxid,
     /// The last committed txn.
     committed: Zxid,
     /// The last txn that was committed when NEWLEADER came. Only txns up to this one have to be on disk before the ACK.
-    committed_at_new_leader: Zxid,
+    pub(super) committed_at_new_leader: Zxid,
     /// The last txn in the leader's snapshot, if it has sent one.
     snapshot: Option<Zxid>,
     /// The leader from the last reconfiguration on that was committed meanwhile.
@@ -48,7 +48,7 @@ pub(super) struct Synchronisation {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-enum SyncStep {
+pub(super) enum SyncStep {
     /// Until NEWLEADER.
     #[default]
     Receiving,

@@ -30,7 +30,7 @@ pub(super) struct Broadcast {
     /// The sessions with ephemerals that have not been active since then.
     pub(super) unheard: Vec<SessionId>,
     /// Proposals up to here have been sent to the followers.
-    proposed: Zxid,
+    pub(super) proposed: Zxid,
     /// When this leader checks next whether a quorum follows it.
     check_at: Instant,
     pub(super) transfer: Transfer,

@@ -46,6 +46,14 @@ impl Confirmation {
         self.round + 1
     }
 
+    pub(super) const fn last_round(&self) -> u64 {
+        self.round
+    }
+
+    pub(super) const fn confirmed_round(&self) -> u64 {
+        self.confirmed
+    }
+
     /// The PING of the last round. No other PING has a zxid below -1.
     pub(super) const fn ping(&self) -> Packet {
         Packet::Ping(Zxid(!self.round.cast_signed()))
