@@ -234,7 +234,7 @@ impl QuorumPort {
             None => false,
         };
         if !is_queued {
-            self.inputs.send(Input::SnapshotSent(walk, false));
+            self.inputs.send(Input::SnapshotSent { snapshot: walk, is_complete: false });
         }
     }
 

@@ -111,7 +111,7 @@ pub(crate) trait QuorumPortExecutor: Environment {
             Message::Bytes(_) => None,
         });
         for walk in learner.sending.into_iter().chain(waiting) {
-            self.give(node, Input::SnapshotSent(walk, false));
+            self.give(node, Input::SnapshotSent { snapshot: walk, is_complete: false });
         }
     }
 
@@ -123,7 +123,7 @@ pub(crate) trait QuorumPortExecutor: Environment {
             }
             None => {
                 if let Message::Database(start) = message {
-                    self.give(node, Input::SnapshotSent(start.walk, false));
+                    self.give(node, Input::SnapshotSent { snapshot: start.walk, is_complete: false });
                 }
             }
         }
@@ -167,7 +167,7 @@ pub(crate) trait QuorumPortExecutor: Environment {
                 }
                 self.send(conn, LEADER_END, bytes);
                 self.give(node, Input::SnapshotProgress(link));
-                self.give(node, Input::SnapshotSent(walk, true));
+                self.give(node, Input::SnapshotSent { snapshot: walk, is_complete: true });
                 self.send_waiting(node, link);
             }
             WalkProgress::Lost => self.learner_lost(node, link),

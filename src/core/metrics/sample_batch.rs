@@ -19,6 +19,16 @@ impl<'a> SampleBatch<'a> {
         Self { metrics, summaries, value: 0, times: 0 }
     }
 
+    /// Adds one sample.
+    #[inline]
+    pub fn add(&mut self, value: u64) {
+        if value != self.value {
+            self.flush();
+            self.value = value;
+        }
+        self.times += 1;
+    }
+
     fn flush(&mut self) {
         let times = std::mem::take(&mut self.times);
         for summary in self.summaries {
@@ -30,11 +40,7 @@ impl<'a> SampleBatch<'a> {
 impl Extend<u64> for SampleBatch<'_> {
     fn extend<T: IntoIterator<Item = u64>>(&mut self, samples: T) {
         for value in samples {
-            if value != self.value {
-                self.flush();
-                self.value = value;
-            }
-            self.times += 1;
+            self.add(value);
         }
     }
 }

@@ -166,7 +166,7 @@ struct SnapshotEnd<'a> {
 
 impl Drop for SnapshotEnd<'_> {
     fn drop(&mut self) {
-        self.inputs.send(Input::SnapshotSent(self.walk, self.is_complete));
+        self.inputs.send(Input::SnapshotSent { snapshot: self.walk, is_complete: self.is_complete });
     }
 }
 
@@ -181,7 +181,7 @@ impl Drop for SendQueue<'_> {
         self.outgoing.close();
         while let Ok(message) = self.outgoing.try_recv() {
             if let Outgoing::Snapshot(start) = message {
-                self.inputs.send(Input::SnapshotSent(start.walk, false));
+                self.inputs.send(Input::SnapshotSent { snapshot: start.walk, is_complete: false });
             }
         }
     }

@@ -102,7 +102,7 @@ fn put_quorum(view: &ServerView, role_status: &RoleStatus, report: &PeerCounters
 
 /// The sizes of the last, the smallest and the largest proposal, bytes; -1 before the first proposal.
 pub(super) fn proposal_bytes(report: &PeerCounters) -> [i64; 3] {
-    let known = report.proposal_bytes.map(|(last, min, max)| [last, min, max].map(|bytes| bytes as i64));
+    let known = report.proposal_bytes.map(|sizes| [sizes.last, sizes.min, sizes.max].map(|bytes| bytes as i64));
     known.unwrap_or([-1; 3])
 }
 

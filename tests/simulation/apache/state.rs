@@ -105,7 +105,7 @@ impl ApacheState {
                 self.disk_work -= 1;
                 self.database.write().end_snapshot(*walk);
             }
-            Input::SnapshotSent(walk, _) => self.database.write().end_snapshot(*walk),
+            Input::SnapshotSent { snapshot: walk, .. } => self.database.write().end_snapshot(*walk),
             _ => {}
         }
     }

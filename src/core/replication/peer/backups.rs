@@ -29,7 +29,8 @@ impl QuorumPeer {
     #[must_use]
     pub fn history_extent(&self) -> Option<HistoryExtent> {
         let role_status = &self.core.role_status;
-        if !self.writes_snapshots() || !(role_status.serves || role_status.mode == Mode::Standalone) {
+        let serves = role_status.serves || role_status.mode == Mode::Standalone;
+        if !serves || !self.writes_snapshots() {
             return None;
         }
         // A follower's tree has the epoch's zxid only after the first txn of the epoch.
@@ -58,7 +59,10 @@ impl QuorumPeer {
     /// that is known to be committed and the last one in the database; `None` if this server keeps nothing on disk.
     pub fn limit_log(&mut self, bytes: u64) -> Option<(Zxid, Zxid)> {
         self.core.limit_log(bytes);
-        self.core.keeps_log().then(|| (self.core.provenance.known_committed, self.core.database.read().last_zxid()))
+        if !self.core.keeps_log() {
+            return None;
+        }
+        Some((self.core.provenance.known_committed, self.core.database.read().last_zxid()))
     }
 
     /// Begins a snapshot because the log waits for space, unless the snapshot at `newest` has everything. Returns whether one
@@ -67,8 +71,10 @@ impl QuorumPeer {
         self.core.has_only_committed_txns() && self.snapshot_after(newest)
     }
 
-    /// The same because a file is missing. Without a role, the snapshot may get txns that are not committed, as Apache's do at each
-    /// start. A leader that lacks those txns replaces it.
+    /// Begins a snapshot because a file is missing, unless the snapshot at `newest` has everything. Returns whether one has begun.
+    ///
+    /// Without a role, the snapshot may get txns that are not committed, as Apache's do at each start. A leader that lacks those
+    /// txns replaces it.
     pub fn snapshot_after(&mut self, newest: Zxid) -> bool {
         !self.restoring() && self.core.snapshot_after(newest)
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::core::{Core, HeldSession, Upstream};
+use super::core::{Core, HeldSession, ServiceMode, Upstream};
 use super::local_sessions::LocalSessions;
 use crate::database::pipeline::{
     ClientConnection, Origin, SessionRequest, SyncRequest, WriteRequest, makes_ephemeral, multi_result_ops,
@@ -27,9 +27,11 @@ const SILENCE_GRACE: Millis = Millis(10_000);
 #[derive(Debug)]
 pub(super) struct Clients {
     pub(super) upstream: Upstream,
-    /// When the next probe may be sent, and when the leader last responded to one.
-    probe_at: Instant,
-    probe_answered_at: Instant,
+    /// When the next probe may be sent; `None` before the first.
+    probe_at: Option<Instant>,
+    /// When the leader last responded to a probe, or none was needed; `None` before that.
+    probe_answered_at: Option<Instant>,
+    /// The global sessions whose clients are connected to this server.
     known: BTreeMap<SessionId, GlobalSession>,
     /// Disconnected sessions whose last activity has not been reported to the leader yet, with their timeouts.
     departed: Vec<(SessionId, SessionTimeout)>,
@@ -47,7 +49,7 @@ struct GlobalSession {
     heartbeat: Arc<Heartbeat>,
     /// The last activity that was reported to the leader.
     /// [`Instant::ORIGIN`] before the first report: an `Option` would make every session larger.
-    told_at: Instant,
+    reported_until: Instant,
 }
 
 /// A client that reconnects to a session, while the leader is asked whether it is valid.
@@ -61,17 +63,21 @@ struct Returning {
 /// Where a client is.
 #[derive(Debug)]
 enum ClientPlace {
-    /// At this server: its connection, and what to tell it of read-only mode.
-    Here(Arc<ClientConnection>, Option<bool>),
+    /// At this server.
+    Here {
+        connection: Arc<ClientConnection>,
+        /// What the connect response tells of read-only mode.
+        read_only: Option<bool>,
+    },
     /// At an observer that learns from this server.
     AtObserver(LinkId),
 }
 
 impl GlobalSession {
-    /// The session with its timeout, if it has new activity to report to the leader. That counts as reported from now on.
-    fn take_unreported(&mut self, session: SessionId, heard_at: Instant) -> Option<(SessionId, SessionTimeout)> {
-        let previous = std::mem::replace(&mut self.told_at, heard_at);
-        (heard_at > previous).then_some((session, self.timeout))
+    /// Notes that the activity until `heard_at` is reported to the leader. Returns whether any of it is new.
+    fn note_reported(&mut self, heard_at: Instant) -> bool {
+        let previous = std::mem::replace(&mut self.reported_until, heard_at);
+        heard_at > previous
     }
 
     fn is_silent(&self, now: Now) -> bool {
@@ -84,8 +90,8 @@ impl Clients {
     pub(super) fn new(core: &mut Core, upstream: Upstream) -> Self {
         Self {
             upstream,
-            probe_at: Instant::ORIGIN,
-            probe_answered_at: Instant::ORIGIN,
+            probe_at: None,
+            probe_answered_at: None,
             known: BTreeMap::new(),
             departed: Vec::new(),
             local: core.take_local_sessions(),
@@ -97,13 +103,18 @@ impl Clients {
     /// told only of activity that it may have missed, and of timeouts that it does not know.
     pub(super) fn take_held(&mut self, core: &mut Core) {
         let held = &core.clients.held;
-        let (is_new_epoch, reported_at) = (held.epoch != core.role_status.epoch, held.reported_at);
-        let is_fenced = is_new_epoch || [held.upstream, self.upstream] == [Upstream::Leader; 2];
-        core.cut_held_if(|_| !is_fenced);
+        let is_new_epoch = held.epoch != core.role_status.epoch;
+        let reported_at = held.reported_at;
+        // A leader with leases ignores a learner's earlier link once it has admitted the next one.
+        let is_direct_as_before = held.upstream == Upstream::Leader && self.upstream == Upstream::Leader;
+        if !is_new_epoch && !is_direct_as_before {
+            core.abort_all_held();
+        }
         for HeldSession { session, connection, timeout, logged_timeout, heartbeat } in core.held_sessions() {
-            let told_at =
-                if is_new_epoch && timeout > logged_timeout { Instant::ORIGIN } else { reported_at - Millis(1) };
-            self.known.insert(session, GlobalSession { connection, timeout, heartbeat, told_at });
+            let leader_lacks_timeout = is_new_epoch && timeout > logged_timeout;
+            // The last leader has heard of the activity before `reported_at`, but not of that in the same millisecond.
+            let reported_until = if leader_lacks_timeout { Instant::ORIGIN } else { reported_at - Millis(1) };
+            self.known.insert(session, GlobalSession { connection, timeout, heartbeat, reported_until });
         }
     }
 
@@ -111,9 +122,11 @@ impl Clients {
     /// not show that. It responds to a sync when it has committed all that it had proposed.
     pub(super) fn probe(&mut self, core: &mut Core, now: Now) {
         if self.known.is_empty() || !core.quorum().keeps_connections {
-            (self.upstream, self.probe_answered_at) = (Upstream::Older { reached_at: now.instant }, now.instant);
-        } else if now.instant >= self.probe_at {
-            self.probe_at = now.instant + core.config.settings.tick() / 4;
+            // No connection would be held, so there is nothing to find out.
+            self.upstream = Upstream::WithoutLeases { reached_at: now.instant };
+            self.probe_answered_at = Some(now.instant);
+        } else if self.probe_at.is_none_or(|at| now.instant >= at) {
+            self.probe_at = Some(now.instant + core.config.settings.tick() / 4);
             core.outbox.send_to_leader(&Packet::Request(LearnerRequest::probe()));
             core.clients.forwarded.push_probe(now.instant);
         }
@@ -122,8 +135,8 @@ impl Clients {
     /// The leader responds to the probe of `sent_at`. After a silence it may have expired sessions and not proposed that yet, so
     /// a probe counts only if it was sent soon after a response.
     pub(super) fn probe_answered(&mut self, core: &Core, now: Now, sent_at: Instant) {
-        let previous_at = std::mem::replace(&mut self.probe_answered_at, now.instant);
-        if let Upstream::Older { reached_at } = &mut self.upstream
+        let previous_at = self.probe_answered_at.replace(now.instant).unwrap_or(Instant::ORIGIN);
+        if let Upstream::WithoutLeases { reached_at } = &mut self.upstream
             && sent_at >= previous_at
             && now.since(previous_at) <= core.config.settings.tick()
         {
@@ -133,12 +146,16 @@ impl Clients {
 
     /// Takes the sessions that have been active since the last call. A connection that was silent for too long is
     /// closed: its client has gone to another server (client-protocol.md 3.6).
-    pub(super) fn heard(&mut self, core: &mut Core, now: Now) -> Vec<(SessionId, SessionTimeout)> {
+    pub(super) fn take_active_sessions(&mut self, core: &mut Core, now: Now) -> Vec<(SessionId, SessionTimeout)> {
         let mut heard = std::mem::take(&mut self.departed);
         self.known.retain(|id, session| {
-            heard.extend(session.take_unreported(*id, session.heartbeat.poll(now.instant)));
+            if session.note_reported(session.heartbeat.poll(now.instant)) {
+                heard.push((*id, session.timeout));
+            }
             let is_silent = session.is_silent(now);
-            core.cut_connection(is_silent.then_some(session.connection));
+            if is_silent {
+                core.abort_connection(session.connection);
+            }
             !is_silent
         });
         heard
@@ -147,8 +164,9 @@ impl Clients {
     /// These sessions have ended: closes their connections.
     pub(super) fn ended(&mut self, core: &mut Core, ended: &[SessionId]) {
         for session in ended {
-            let connection = self.known.remove(session).map(|session| session.connection);
-            core.close_connection(connection);
+            if let Some(known) = self.known.remove(session) {
+                core.close_connection(known.connection);
+            }
         }
     }
 
@@ -161,15 +179,17 @@ impl Clients {
         request: &SessionRequest,
     ) -> bool {
         let timeout = core.config.session_timeouts().negotiate(request.timeout_ms);
-        let read_only = request.read_only.map(|_| false);
+        let read_only = ServiceMode::ReadWrite.flag_for(request);
         if request.session == SessionId::NONE {
             match &mut self.local {
                 Some(local) => local.create(core, now, connection, request),
-                None => self.create_session(core, now, connection, (timeout, read_only)),
+                None => self.create_session(core, now, connection, timeout, read_only),
             }
             return false;
         }
-        if self.local.as_mut().is_some_and(|local| local.reattach(core, now, connection, request)) {
+        if let Some(local) = &mut self.local
+            && local.reattach(core, now, connection, request)
+        {
             return false;
         }
         let session = request.session;
@@ -178,11 +198,12 @@ impl Clients {
         core.clients.warn_of_takeover(session, self.known.get(&session).map(|known| known.connection), connection);
         self.close_old(core, session);
         if !core.has_password(request) {
-            core.outbox.wake.extend(connection.refuse(read_only));
+            core.outbox.refuse_client(connection, read_only);
             return false;
         }
         core.clients.connections.insert(Arc::clone(connection));
-        self.ask(core, now, (session, timeout), ClientPlace::Here(Arc::clone(connection), read_only));
+        let place = ClientPlace::Here { connection: Arc::clone(connection), read_only };
+        self.ask(core, now, session, timeout, place);
         true
     }
 
@@ -193,25 +214,29 @@ impl Clients {
         core: &mut Core,
         now: Now,
         link: LinkId,
-        (session, timeout): (SessionId, SessionTimeout),
+        session: SessionId,
+        timeout: SessionTimeout,
     ) {
         self.close_old(core, session);
-        self.ask(core, now, (session, timeout), ClientPlace::AtObserver(link));
+        self.ask(core, now, session, timeout, ClientPlace::AtObserver(link));
     }
 
     /// Closes the connections that have this session, or have asked for it.
     pub(super) fn close_old(&mut self, core: &mut Core, session: SessionId) {
-        let known = self.known.remove(&session).map(|session| session.connection);
-        core.cut_connection(known);
-        core.cut_held(session);
-        for returning in self.returning.get(&session).into_iter().flatten() {
-            if let ClientPlace::Here(connection, _) = &returning.place {
-                core.cut_connection(Some(connection.id));
+        if let Some(known) = self.known.remove(&session) {
+            core.abort_connection(known.connection);
+        }
+        core.abort_held(session);
+        let Some(returning) = self.returning.get(&session) else { return };
+        for client in returning {
+            if let ClientPlace::Here { connection, .. } = &client.place {
+                core.abort_connection(connection.id);
             }
         }
     }
 
-    fn ask(&mut self, core: &mut Core, now: Now, (session, timeout): (SessionId, SessionTimeout), place: ClientPlace) {
+    /// Asks the leader whether a session is valid.
+    fn ask(&mut self, core: &mut Core, now: Now, session: SessionId, timeout: SessionTimeout, place: ClientPlace) {
         core.outbox.send_to_leader(&Packet::Revalidate { session, timeout });
         self.returning.entry(session).or_default().push_back(Returning { timeout, asked_at: now.instant, place });
     }
@@ -221,14 +246,15 @@ impl Clients {
         core: &mut Core,
         now: Now,
         connection: &Arc<ClientConnection>,
-        (timeout, read_only): (SessionTimeout, Option<bool>),
+        timeout: SessionTimeout,
+        read_only: Option<bool>,
     ) {
         let session = core.new_session(|id| self.known.contains_key(&id));
         let heartbeat = self.admit(now, session, connection.id, timeout);
         heartbeat.grant_lease(now.instant, timeout);
         core.clients.connections.insert(Arc::clone(connection));
-        let (connection, asked_at) = (Arc::clone(connection), now.instant);
-        let origin = Origin::Connect { connection, session, timeout, heartbeat, read_only, asked_at };
+        let connection = Arc::clone(connection);
+        let origin = Origin::Connect { connection, session, timeout, heartbeat, read_only, asked_at: now.instant };
         forward_session(core, session, timeout, origin);
     }
 
@@ -241,8 +267,9 @@ impl Clients {
     ) -> Arc<Heartbeat> {
         let heartbeat = Arc::new(Heartbeat::default());
         heartbeat.touch(now.instant);
-        let local = GlobalSession { connection, timeout, heartbeat: Arc::clone(&heartbeat), told_at: Instant::ORIGIN };
-        self.known.insert(session, local);
+        let known =
+            GlobalSession { connection, timeout, heartbeat: Arc::clone(&heartbeat), reported_until: Instant::ORIGIN };
+        self.known.insert(session, known);
         heartbeat
     }
 
@@ -254,11 +281,12 @@ impl Clients {
             self.returning.remove(&session);
         }
         let (connection, read_only) = match place {
-            ClientPlace::Here(connection, read_only) => (connection, read_only),
+            ClientPlace::Here { connection, read_only } => (connection, read_only),
             ClientPlace::AtObserver(link) => {
                 // The client connected here briefly after it had connected there.
-                let old = if valid { self.known.remove(&session) } else { None };
-                core.cut_connection(old.map(|session| session.connection));
+                if valid && let Some(old) = self.known.remove(&session) {
+                    core.abort_connection(old.connection);
+                }
                 return Some(link);
             }
         };
@@ -268,24 +296,26 @@ impl Clients {
         }
         if valid {
             let heartbeat = self.admit(now, session, connection.id, timeout);
-            core.grant_lease((session, timeout), &heartbeat, asked_at);
+            core.grant_lease(session, timeout, &heartbeat, asked_at);
             // An older leader would make all syncs wait for the claim, and no write is sent again after such a leader anyway.
-            if !matches!(self.upstream, Upstream::Older { .. }) {
+            if !matches!(self.upstream, Upstream::WithoutLeases { .. }) {
                 claim_and_wait(core, session, &connection);
             }
-            core.open_connection(&connection, (session, timeout), heartbeat, read_only);
+            core.open_connection(&connection, session, timeout, heartbeat, read_only);
         } else {
             core.clients.connections.remove(connection.id);
-            core.outbox.wake.extend(connection.refuse(read_only));
+            core.outbox.refuse_client(&connection, read_only);
         }
         None
     }
 
     /// Forwards a client's write to the leader, or responds to it locally.
     pub(super) fn write(&mut self, core: &mut Core, now: Now, request: WriteRequest) {
-        let (connection, session, xid, op) = (request.connection.id, request.session, request.xid, request.op);
+        let WriteRequest { session, xid, op, .. } = request;
+        let connection = request.connection.id;
         let is_local = self.local.as_ref().is_some_and(|local| local.is_here(session, connection));
         if !is_local && self.known.get(&session).is_none_or(|known| known.connection != connection) {
+            // The session has ended, or has moved to another connection.
             core.outbox.drop_request(&request.connection);
             return;
         }
@@ -295,7 +325,7 @@ impl Clients {
             return;
         }
         let result_ops = multi_result_ops(op, &request.body);
-        let local_answer = self.answer_local(core, now, is_local, session, (op, &request.body));
+        let local_answer = if is_local { self.answer_local(core, now, &request) } else { None };
         if let Some(error) = local_answer.or_else(|| refuse_unsafe_for_apache(op, &request.body)) {
             let origin = Origin::Request { request, result_ops };
             core.clients.forwarded.answer(error, origin, &core.database.read(), now, &mut core.outbox.wake);
@@ -316,15 +346,9 @@ impl Clients {
 
     /// Responds to a request of a local session if it does not need the leader. If the session is about to create an ephemeral,
     /// it becomes a global one first, so that the leader knows it.
-    fn answer_local(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        is_local: bool,
-        session: SessionId,
-        (op, body): (OpCode, &[u8]),
-    ) -> Option<ErrorCode> {
-        let local = self.local.as_mut().filter(|_| is_local)?;
+    fn answer_local(&mut self, core: &mut Core, now: Now, request: &WriteRequest) -> Option<ErrorCode> {
+        let WriteRequest { session, op, ref body, .. } = *request;
+        let local = self.local.as_mut()?;
         if op == OpCode::CLOSE_SESSION {
             local.remove(session);
             return Some(ErrorCode::OK);
@@ -336,7 +360,8 @@ impl Clients {
         let Session { timeout, heartbeat, owner, .. } = local.remove(session)?;
         heartbeat.grant_lease(now.instant, timeout);
         if let Some(SessionOwner::Connection(connection)) = owner {
-            self.known.insert(session, GlobalSession { connection, timeout, heartbeat, told_at: Instant::ORIGIN });
+            self.known
+                .insert(session, GlobalSession { connection, timeout, heartbeat, reported_until: Instant::ORIGIN });
         }
         forward_session(core, session, timeout, Origin::NoClientRecorded);
         None
@@ -345,19 +370,30 @@ impl Clients {
     /// An operator closes a session. For a global one the leader gets the request that its client would send, with the cxid of
     /// an expiry. No client waits for that txn, so it has no place among the forwarded requests.
     pub(super) fn close_session(&mut self, core: &mut Core, session: SessionId) {
-        let is_local = self.local.as_mut().is_some_and(|local| local.close(core, session));
-        if !is_local && core.database.read().sessions().contains_key(&session) {
-            let (op, identities) = (OpCode::CLOSE_SESSION, Some(Vec::new()));
-            let request = LearnerRequest { session, cxid: 0, op, body: Bytes::new(), identities };
+        if let Some(local) = &mut self.local
+            && local.close(core, session)
+        {
+            return;
+        }
+        if core.database.read().sessions().contains_key(&session) {
+            let request = LearnerRequest {
+                session,
+                cxid: 0,
+                op: OpCode::CLOSE_SESSION,
+                body: Bytes::new(),
+                identities: Some(Vec::new()),
+            };
             core.outbox.send_to_leader(&Packet::Request(request));
         }
     }
 
     pub(super) fn disconnected(&mut self, session: SessionId, connection: ConnectionId) {
-        if self.known.get(&session).is_some_and(|known| known.connection == connection)
-            && let Some(mut known) = self.known.remove(&session)
-        {
-            self.departed.extend(known.take_unreported(session, known.heartbeat.heard_at()));
+        if self.known.get(&session).is_none_or(|known| known.connection != connection) {
+            return;
+        }
+        let Some(mut known) = self.known.remove(&session) else { return };
+        if known.note_reported(known.heartbeat.heard_at()) {
+            self.departed.push((session, known.timeout));
         }
     }
 
@@ -392,7 +428,8 @@ fn claim_and_wait(core: &mut Core, session: SessionId, connection: &Arc<ClientCo
 /// Sends a claim ahead of a connection's first write or sync, if it has made none yet: its session is local, or the leader is older.
 fn claim(core: &mut Core, session: SessionId, connection: &Arc<ClientConnection>) {
     if connection.take_claim() {
-        let (cxid, last) = (core.claim_cxid(), last_proposal(core));
+        let cxid = core.claim_cxid();
+        let last = last_proposal(core);
         core.outbox.send_to_leader(&Packet::Request(LearnerRequest::failing(session, cxid)));
         core.clients.forwarded.push(session, cxid, last, Origin::Claim(Arc::clone(connection)));
     }

@@ -39,8 +39,12 @@ impl PeerConfig {
     }
 
     pub(super) fn prepare(&self) -> PrepareConfig {
-        let (settings, auth, metrics) = (Arc::clone(&self.settings), Arc::clone(&self.auth), Arc::clone(&self.metrics));
-        PrepareConfig { settings, auth, metrics, epoch_txns_max: self.epoch_txns_max }
+        PrepareConfig {
+            settings: Arc::clone(&self.settings),
+            auth: Arc::clone(&self.auth),
+            metrics: Arc::clone(&self.metrics),
+            epoch_txns_max: self.epoch_txns_max,
+        }
     }
 }
 

@@ -17,12 +17,19 @@ use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::AclBytes;
 use crate::wire::txn::{LogEntry, TxnDigest};
 
+/// The digest that a fuzzy snapshot's tree must have once the txns up to `zxid` are replayed.
+#[derive(Clone, Copy, Debug)]
+struct ExpectedDigest {
+    zxid: Zxid,
+    tree: u64,
+}
+
 /// The database while recovery loads it from a snapshot and the log.
 #[derive(Debug)]
 pub struct DatabaseLoader {
     database: DatabaseBuilder,
-    /// The digest that the tree must have at this zxid, according to the snapshot. It is compared once replay reaches that zxid.
-    expected: Option<(Zxid, u64)>,
+    /// The snapshot's digest, until replay reaches its zxid.
+    expected: Option<ExpectedDigest>,
     /// Whether the digests in txns can be compared. They cannot while replay is still inside the range of a fuzzy snapshot. If
     /// the snapshot does not tell where its range ends, the first digest that is equal to the tree's shows it.
     is_exact: bool,
@@ -145,8 +152,11 @@ impl SnapshotSink for DatabaseLoader {
 impl RecoveryTarget for DatabaseLoader {
     fn reset(&mut self) {
         self.database.reset();
-        (self.expected, self.is_exact, self.snapshot_differs) = (None, true, false);
-        (self.compared, self.mismatches) = (0, 0);
+        self.expected = None;
+        self.is_exact = true;
+        self.snapshot_differs = false;
+        self.compared = 0;
+        self.mismatches = 0;
         self.history.clear();
     }
 
@@ -163,7 +173,10 @@ impl RecoveryTarget for DatabaseLoader {
             Some((Zxid::ZERO, _)) => self.is_exact = zxid == Zxid::ZERO,
             Some((at, tree)) if at == zxid => self.compare_snapshot(zxid, tree),
             // The snapshot is fuzzy: its tree has this digest once the txns up to `at` are replayed.
-            Some((at, tree)) if at > zxid => (self.expected, self.is_exact) = (Some((at, tree)), false),
+            Some((at, tree)) if at > zxid => {
+                self.expected = Some(ExpectedDigest { zxid: at, tree });
+                self.is_exact = false;
+            }
             Some(_) | None => self.is_exact = digest.is_some(),
         }
     }
@@ -174,13 +187,13 @@ impl RecoveryTarget for DatabaseLoader {
         if self.history_txns > 0 {
             self.history.push(zxid, Bytes::copy_from_slice(body));
         }
-        if let Some((at, tree)) = self.expected
-            && zxid >= at
+        if let Some(expected) = self.expected
+            && zxid >= expected.zxid
         {
             self.expected = None;
             self.is_exact = true;
-            if zxid == at {
-                self.compare_snapshot(zxid, tree);
+            if zxid == expected.zxid {
+                self.compare_snapshot(zxid, expected.tree);
                 return Ok(());
             }
         }

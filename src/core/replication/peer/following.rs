@@ -21,6 +21,7 @@ use self::dialling::Dialling;
 pub(super) use self::observers::Observers;
 use self::serving::{ReceivedPackets, Serving};
 use self::synchronisation::Synchronisation;
+pub(super) use self::synchronisation::Truncation;
 use super::Output;
 use super::clients::Clients;
 use super::core::Core;
@@ -56,33 +57,53 @@ pub(super) struct Learner {
     /// The server that was elected.
     pub(super) leader: Sid,
     is_observer: bool,
-    /// Whether the last leader has named it, which shows that it runs zkd even if it has sent no notification yet.
+    /// Whether the last leader has named `leader` its successor. Then `leader` runs zkd, even if it has sent no notification yet.
     pub(super) is_successor: bool,
-    /// Finds the server to learn from: the leader, or an observer master in its place. Below, "the leader" means either.
+    /// Finds the server to learn from: the leader, or an observer master in its place. In this module, "the leader" means either.
     dialling: Dialling,
     link: LinkId,
     /// When the last packet of the leader came.
     heard_at: Instant,
-    /// See [`Core::excused_until`].
+    /// Until when the leader's silence is no sign of failure. See [`Core::excused_until`].
     excused_until: Option<Instant>,
-    /// What the leader's notification and its LEADERINFO have shown.
+    /// What the leader can do, as its notification and its LEADERINFO have shown.
     features: PeerFeatures,
-    /// Before UPTODATE: when the next heartbeat is due, and when heartbeats stop unless this server has joined the epoch.
-    speak_at: Instant,
-    speaks_until: Instant,
+    /// When the heartbeats before UPTODATE are sent; `None` until the leader is reached.
+    sync_heartbeats: Option<SyncHeartbeats>,
     /// What the leader has sent, and this server cannot handle yet.
     inbox: VecDeque<LeaderMessage>,
     /// The size of the txns that have arrived on this link before UPTODATE, bytes.
     early_bytes: usize,
     /// What this server has connected again to ask for, because it could not accept what the leader sent.
-    asked: Option<SyncWish>,
+    asked: Option<RequestedSync>,
 }
 
+/// The heartbeats with which a learner tells its leader that it is still synchronising.
+#[derive(Clone, Copy, Debug)]
+struct SyncHeartbeats {
+    next_at: Instant,
+    /// When they stop, unless the learner has joined the epoch by then.
+    until: Instant,
+}
+
+/// How a learner asks to be synchronised, in place of the leader's own choice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum SyncWish {
-    /// A DIFF after this zxid, which has to begin with this server's own last txn (rule D3 of docs/replication.md).
-    Overlap(TxnHeader, Zxid),
+enum RequestedSync {
+    /// A DIFF that repeats this server's last txn, which shows that both have one history (rule D3 of docs/replication.md).
+    Overlap {
+        last: TxnHeader,
+        /// The zxid before `last`, after which the DIFF begins.
+        before: Zxid,
+    },
     Snapshot,
+}
+
+/// Whether a learner has accepted an epoch for the leader that it is connected to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Promise {
+    New,
+    /// It had accepted the epoch before, possibly for another server.
+    Repeated,
 }
 
 /// The phases of a learner. Each owns what exists only in it.
@@ -150,8 +171,7 @@ impl Learner {
             is_successor: false,
             link: dialling.dial(core, now),
             features: if dialling.target() == leader { features } else { PeerFeatures::Apache },
-            speak_at: Instant::ORIGIN,
-            speaks_until: Instant::ORIGIN,
+            sync_heartbeats: None,
             dialling,
             heard_at: now.instant,
             excused_until: None,
@@ -181,7 +201,8 @@ impl Learner {
 
     /// The size of the txns in memory that wait for work on this server's files, bytes.
     pub(super) fn backlog_bytes(&self, core: &Core) -> usize {
-        let waits = !self.inbox.is_empty() || !core.is_free() && self.serving().is_none();
+        let is_sync_blocked = !core.is_disk_work_done() && self.serving().is_none();
+        let waits = !self.inbox.is_empty() || is_sync_blocked;
         if waits { self.early_bytes } else { 0 }
     }
 
@@ -217,18 +238,24 @@ impl Learner {
 
     /// The leader was reached.
     pub(super) fn leader_connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
-        if link == self.link && matches!(self.phase, LearnerPhase::Connecting) {
-            self.heard_at = now.instant;
-            self.phase = LearnerPhase::AwaitingEpoch;
-            self.speak_at = now.instant + core.heartbeat_interval();
-            // With an oracle, commits wait for a follower that is synchronising.
-            let limits = if core.oracle() == Oracle::Absent { SYNC_INIT_LIMITS } else { 0 };
-            self.speaks_until = now.instant + limits * core.init_limit();
-            let (epoch, sid, config_version) = (core.epochs.accepted, Some(core.me().0), core.members().version());
-            let info =
-                LearnerInfo { observer: self.is_observer, epoch, sid, config_version, features: PeerFeatures::OWN };
-            core.outbox.send_to_leader(&Packet::LearnerInfo(info));
+        if link != self.link || !matches!(self.phase, LearnerPhase::Connecting) {
+            return;
         }
+        self.heard_at = now.instant;
+        self.phase = LearnerPhase::AwaitingEpoch;
+        // With an oracle, commits wait for a follower that is synchronising, so it asks for no more time.
+        let init_limits = if core.oracle() == Oracle::Absent { SYNC_INIT_LIMITS } else { 0 };
+        self.sync_heartbeats = Some(SyncHeartbeats {
+            next_at: now.instant + core.heartbeat_interval(),
+            until: now.instant + init_limits * core.init_limit(),
+        });
+        core.outbox.send_to_leader(&Packet::LearnerInfo(LearnerInfo {
+            observer: self.is_observer,
+            epoch: core.epochs.accepted,
+            sid: Some(core.me().0),
+            config_version: core.members().version(),
+            features: PeerFeatures::OWN,
+        }));
     }
 
     /// The leader was not reached, or its connection is gone.
@@ -249,7 +276,8 @@ impl Learner {
         Ok(())
     }
 
-    /// The leader would send the same again, and each synchronisation costs it, so this server pauses first.
+    /// The leader's packets cannot be decoded. It would send the same again, and each synchronisation is work for it, so this
+    /// server pauses before it follows again.
     pub(super) fn leader_unreadable(&self, link: LinkId, reason: &str) -> Outcome {
         const PAUSE: Millis = Millis(1000);
         if link != self.link {
@@ -268,7 +296,8 @@ impl Learner {
         Ok(())
     }
 
-    /// The leader's history has diverged from this server's (rule D4 of docs/replication.md).
+    /// The leader's history has diverged from this server's (rule D4 of docs/replication.md). Only a leader that runs zkd, as
+    /// `is_zkd` says, understands REFUSE.
     fn diverged(&mut self, core: &mut Core, is_zkd: bool) -> Outcome {
         if core.give_up_untouched_history() {
             return Err(Leave::because(
@@ -285,17 +314,17 @@ impl Learner {
 
     /// Connects to this leader again, and asks for a snapshot.
     fn ask_for_snapshot(&mut self, core: &mut Core, now: Now, reason: &str) -> Outcome {
-        if self.asked == Some(SyncWish::Snapshot) {
+        if self.asked == Some(RequestedSync::Snapshot) {
             let reason = format!("synchronisation failed even after asking for a snapshot: {reason}");
             return Err(Leave::avoiding(self.leader, core.avoid_time(), &reason));
         }
         Event::AsksForSnapshot { leader: self.leader.0, reason }.report();
-        self.ask_for(core, now, SyncWish::Snapshot)
+        self.ask_for(core, now, RequestedSync::Snapshot)
     }
 
-    fn ask_for(&mut self, core: &mut Core, now: Now, wish: SyncWish) -> Outcome {
+    fn ask_for(&mut self, core: &mut Core, now: Now, request: RequestedSync) -> Outcome {
         core.outbox.close_leader();
-        self.asked = Some(wish);
+        self.asked = Some(request);
         self.inbox.clear();
         self.early_bytes = 0;
         self.phase = LearnerPhase::Connecting;
@@ -344,16 +373,7 @@ impl Learner {
                         "the leader is stepping down for a member that has data up to {last}"
                     )));
                 }
-                LeaderMessage::Packet(Packet::Unleased(times)) if self.features.tracks_unleased() => {
-                    let list = times.into_iter().map(|(sid, ms)| (sid, now.instant + Millis(ms))).collect();
-                    // Before UPTODATE, the record is written ahead of the history anyway.
-                    if self.serving().is_some() {
-                        core.store_unleased(list);
-                    } else {
-                        core.provenance.unleased = Some(list);
-                    }
-                }
-                LeaderMessage::Packet(Packet::Unleased(_)) => {}
+                LeaderMessage::Packet(Packet::Unleased(times)) => self.take_unleased(core, now, times),
                 LeaderMessage::Database(load) => self.take_database(core, now, *load)?,
                 LeaderMessage::Packet(packet) => match &mut self.phase {
                     LearnerPhase::Serving(_) => self.serve_packet(core, now, packet, &mut received)?,
@@ -365,40 +385,61 @@ impl Learner {
         Ok(())
     }
 
+    /// UNLEASED: the members that may be serving without leases, each with the milliseconds for which it may go on (C7).
+    fn take_unleased(&self, core: &mut Core, now: Now, times: Vec<(Sid, u64)>) {
+        if !self.features.tracks_unleased() {
+            return;
+        }
+        let list = times.into_iter().map(|(sid, ms)| (sid, now.instant + Millis(ms))).collect();
+        if self.serving().is_some() {
+            core.store_unleased(list);
+        } else {
+            // Before UPTODATE, the record is written ahead of the history anyway.
+            core.provenance.unleased = Some(list);
+        }
+    }
+
+    /// LEADERINFO: the leader tells its epoch, and what it can do.
+    fn leader_info(&mut self, core: &mut Core, now: Now, epoch: LeaderEpoch, features: PeerFeatures) -> Outcome {
+        if core.has_diverged_from(epoch.history.as_ref()) {
+            return self.diverged(core, epoch.history.is_some());
+        }
+        core.begin_repair(now);
+        // Only the notification tells 0.3.0 from 0.2.0.
+        self.features = if features.has_leases() { self.features.max(features) } else { features };
+        if !features.tracks_unleased() {
+            // This leader would not keep the list up to date.
+            core.provenance.unleased = None;
+        }
+        core.database.write().follow(features.knows_clickhouse());
+        self.accept_epoch(core, epoch)
+    }
+
+    /// Handles a packet before the leader has begun to send its history.
     fn handshake(&mut self, core: &mut Core, now: Now, packet: Packet) -> Outcome {
+        // Txns cannot continue a log that is damaged, incomplete, or of another history.
+        let has_unusable_log = core.provenance.state != HistoryState::Known && core.log.last > Zxid::ZERO;
+        let needs_snapshot = self.asked == Some(RequestedSync::Snapshot) || core.is_repairing() || has_unusable_log;
         match (&mut self.phase, packet) {
             (_, Packet::Ping(_)) => Ok(()),
             (LearnerPhase::AwaitingEpoch, Packet::LeaderInfo { zxid, features, epochs, configurations }) => {
-                if core.has_diverged_from(epochs.as_ref()) {
-                    return self.diverged(core, epochs.is_some());
-                }
-                core.begin_repair(now);
-                // Only the notification tells 0.3.0 from 0.2.0.
-                self.features = if features.has_leases() { self.features.max(features) } else { features };
-                core.provenance.unleased.take_if(|_| !features.tracks_unleased());
-                core.database.write().follow(features.knows_clickhouse());
-                self.accept_epoch(core, LeaderEpoch { number: zxid.epoch(), history: epochs, configurations })
+                let epoch = LeaderEpoch { number: zxid.epoch(), history: epochs, configurations };
+                self.leader_info(core, now, epoch, features)
             }
             (LearnerPhase::AwaitingEpoch, Packet::DuplicateMyid) => Err(Leave::for_a_while(
                 "another server with the same myid follows the leader, so this one stays out of the ensemble for 30 s; \
                  give one of them a different myid and its own server.N entry",
                 DUPLICATE_MYID_PAUSE,
             )),
-            (LearnerPhase::AwaitingSync(_), Packet::Diff(_) | Packet::Trunc(_))
-                if self.asked == Some(SyncWish::Snapshot)
-                    || core.is_repairing()
-                    || core.provenance.state != HistoryState::Known && core.log.last > Zxid::ZERO =>
-            {
-                Err(Leave::avoiding(
-                    self.leader,
-                    core.avoid_time(),
-                    "the leader did not send the snapshot that this server needs",
-                ))
+            (LearnerPhase::AwaitingSync(_), Packet::Diff(_) | Packet::Trunc(_)) if needs_snapshot => {
+                let reason = "the leader did not send the snapshot that this server needs";
+                Err(Leave::avoiding(self.leader, core.avoid_time(), reason))
             }
+            // This server has asked for an overlap. The first txn after DIFF decides.
             (LearnerPhase::AwaitingSync(_), Packet::Diff(_)) if self.asked.is_some() => Ok(()),
             (LearnerPhase::AwaitingSync(epoch), Packet::Diff(_)) if core.doubts_last_txn(epoch.history.as_ref()) => {
                 match core.last_txn() {
-                    Some((last, before)) => self.ask_for(core, now, SyncWish::Overlap(last, before)),
+                    Some((last, before)) => self.ask_for(core, now, RequestedSync::Overlap { last, before }),
                     None => self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN),
                 }
             }
@@ -411,7 +452,9 @@ impl Learner {
                 self.phase = LearnerPhase::Synchronising(Synchronisation::with_snapshot(std::mem::take(epoch), zxid));
                 Ok(())
             }
-            (LearnerPhase::AwaitingSync(epoch), packet) if let Some(SyncWish::Overlap(last, _)) = self.asked => {
+            (LearnerPhase::AwaitingSync(epoch), packet)
+                if let Some(RequestedSync::Overlap { last, .. }) = self.asked =>
+            {
                 let (Packet::Proposal { txn, .. } | Packet::Inform { txn, .. }) = packet else {
                     return self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN);
                 };
@@ -422,6 +465,7 @@ impl Learner {
                             LearnerPhase::Synchronising(Synchronisation::continue_log(core, std::mem::take(epoch)));
                         Ok(())
                     }
+                    // The leader has another txn under the same zxid.
                     Ok((_, first)) if first.zxid == last.zxid => self.diverged(core, is_zkd),
                     Ok(_) | Err(_) => self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN),
                 }
@@ -436,13 +480,14 @@ impl Learner {
 
     /// LEADERINFO: this server promises to follow no older epoch.
     fn accept_epoch(&mut self, core: &mut Core, epoch: LeaderEpoch) -> Outcome {
-        let (number, accepted) = (epoch.number, core.epochs.accepted);
+        let number = epoch.number;
+        let accepted = core.epochs.accepted;
         if number < accepted {
             let reason = format!("the leader's epoch {number} is older than the accepted epoch {accepted}");
             return Err(Leave::avoiding(self.leader, core.avoid_time(), &reason));
         }
         if number == accepted {
-            self.acknowledge_epoch(core, epoch, false);
+            self.acknowledge_epoch(core, epoch, Promise::Repeated);
         } else {
             self.phase = LearnerPhase::AcceptingEpoch(epoch);
             core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
@@ -450,16 +495,19 @@ impl Learner {
         Ok(())
     }
 
-    /// Sends ACKEPOCH. This server can be part of the leader's quorum only with a new promise: if it had accepted the epoch
-    /// before, that may have been for another server.
-    fn acknowledge_epoch(&mut self, core: &mut Core, epoch: LeaderEpoch, is_new_promise: bool) {
+    /// Sends ACKEPOCH.
+    fn acknowledge_epoch(&mut self, core: &mut Core, epoch: LeaderEpoch, promise: Promise) {
         assert!(core.epochs.accepted == epoch.number, "epoch {} is acknowledged before it is on disk", epoch.number);
         let history = match self.asked {
             None => core.own_history().reported(),
-            Some(SyncWish::Overlap(_, before)) => StateSummary::new(-1, before),
-            Some(SyncWish::Snapshot) => StateSummary::SNAPSHOT_REQUEST,
+            Some(RequestedSync::Overlap { before, .. }) => StateSummary::new(-1, before),
+            Some(RequestedSync::Snapshot) => StateSummary::SNAPSHOT_REQUEST,
         };
-        let joined = Epoch::try_from(history.epoch).ok().filter(|_| is_new_promise).unwrap_or(-1);
+        // The epoch -1 keeps this server out of the leader's quorum, where only a new promise may count.
+        let joined = match promise {
+            Promise::New => Epoch::try_from(history.epoch).unwrap_or(-1),
+            Promise::Repeated => -1,
+        };
         core.outbox.send_to_leader(&Packet::AckEpoch { zxid: history.zxid, epoch: joined });
         self.phase = LearnerPhase::AwaitingSync(epoch);
     }
@@ -470,7 +518,7 @@ impl Learner {
             (LearnerPhase::AcceptingEpoch(accepted), EpochFile::Accepted) if accepted.number == epoch => {
                 let accepted = std::mem::take(accepted);
                 self.heard_at = now.instant;
-                self.acknowledge_epoch(core, accepted, true);
+                self.acknowledge_epoch(core, accepted, Promise::New);
             }
             (LearnerPhase::Synchronising(synchronisation), EpochFile::Current) => {
                 if synchronisation.epoch_joined(core, epoch) {
@@ -498,7 +546,7 @@ impl Learner {
     pub(super) fn observer_packets(&mut self, core: &mut Core, now: Now, link: LinkId, packets: Vec<Packet>) {
         let Some(Serving { observers: Some(observers), clients, .. }) = self.serving_mut() else { return };
         for (session, timeout) in observers.packets(core, now, link, packets) {
-            clients.observer_asks(core, now, link, (session, timeout));
+            clients.observer_asks(core, now, link, session, timeout);
         }
     }
 
@@ -510,9 +558,9 @@ impl Learner {
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
     ) {
-        match self.serving_mut().filter(|_| !core.stopping) {
-            Some(serving) => serving.connect(core, now, connection, request),
-            None => core.outbox.wake.extend(connection.lock().cut()),
+        match self.serving_mut() {
+            Some(serving) if !core.stopping => serving.connect(core, now, connection, request),
+            Some(_) | None => core.outbox.abort_client(connection),
         }
     }
 
@@ -521,7 +569,7 @@ impl Learner {
         core.config.metrics.sample(BasicSummary::learner_request_processor_queue_size, requests.len() as u64);
         match self.serving_mut() {
             Some(serving) => serving.writes(core, now, requests),
-            None => requests.iter().for_each(|request| core.outbox.drop_request(&request.connection)),
+            None => core.outbox.drop_requests(&requests),
         }
     }
 
@@ -542,8 +590,9 @@ impl Learner {
             LearnerPhase::Serving(serving) => serving.tick(core, now),
             _ => {}
         }
-        if self.next_heartbeat().is_some_and(|at| at <= now.instant) {
-            self.speak_at = now.instant + core.heartbeat_interval();
+        let is_heartbeat_due = self.next_heartbeat().is_some_and(|at| at <= now.instant);
+        if is_heartbeat_due && let Some(heartbeats) = &mut self.sync_heartbeats {
+            heartbeats.next_at = now.instant + core.heartbeat_interval();
             core.outbox.report_sessions(Zxid::ZERO, Vec::new());
         }
         if self.silence_until(core).is_none_or(|until| now.instant < until) {
@@ -564,11 +613,12 @@ impl Learner {
         else {
             return None;
         };
-        let goes_on = synchronisation.has_joined() || self.speak_at < self.speaks_until;
-        (self.features.has_early_heartbeats() && goes_on).then_some(self.speak_at)
+        let heartbeats = self.sync_heartbeats?;
+        let goes_on = synchronisation.has_joined() || heartbeats.next_at < heartbeats.until;
+        if goes_on && self.features.has_early_heartbeats() { Some(heartbeats.next_at) } else { None }
     }
 
-    /// How long the leader may be silent. While this server connects, [`Dialling`] has a limit of its own.
+    /// Until when the leader may be silent. While this server connects, [`Dialling`] has a limit of its own.
     fn silence_until(&self, core: &Core) -> Option<Instant> {
         let limit = match &self.phase {
             LearnerPhase::Connecting => return None,
@@ -576,21 +626,28 @@ impl Learner {
             LearnerPhase::Serving(_) => core.sync_limit(),
             _ => core.init_limit(),
         };
-        let until = self.heard_at + limit;
-        let timeout = match &self.phase {
-            LearnerPhase::Serving(_) if self.features.has_leases() => core.silence_max(),
-            LearnerPhase::Serving(_) => return Some(until),
-            // A long transfer that every hiccup restarts would never end.
-            LearnerPhase::Synchronising(synchronisation) if synchronisation.is_by_snapshot => return Some(until),
-            _ if self.features.has_early_heartbeats() => core.join_timeout(core.silence_max()),
-            LearnerPhase::AwaitingEpoch if self.is_successor && self.dialling.target() == self.leader => {
-                core.join_timeout(core.silence_max())
-            }
-            _ => return Some(until),
-        };
-        let timed_out_at = self.heard_at.max(core.pauses.listening_since()) + timeout;
+        let limit_ends_at = self.heard_at + limit;
+        let Some(timeout) = self.heartbeat_timeout(core) else { return Some(limit_ends_at) };
+        // Silence means nothing while this server itself has not been listening.
+        let silent_since = self.heard_at.max(core.pauses.listening_since());
+        let timed_out_at = silent_since + timeout;
         let failed_at = self.excused_until.map_or(timed_out_at, |excused| excused.max(timed_out_at));
-        Some(until.min(failed_at))
+        Some(limit_ends_at.min(failed_at))
+    }
+
+    /// The shorter timeout for a leader that sends heartbeats in this phase; `None` if only `initLimit` or `syncLimit` applies.
+    fn heartbeat_timeout(&self, core: &Core) -> Option<Millis> {
+        match &self.phase {
+            LearnerPhase::Serving(_) if self.features.has_leases() => Some(core.silence_max()),
+            LearnerPhase::Serving(_) => None,
+            // A long transfer that every hiccup restarts would never end.
+            LearnerPhase::Synchronising(synchronisation) if synchronisation.is_by_snapshot => None,
+            _ if self.features.has_early_heartbeats() => Some(core.join_timeout(core.silence_max())),
+            LearnerPhase::AwaitingEpoch if self.is_successor && self.dialling.target() == self.leader => {
+                Some(core.join_timeout(core.silence_max()))
+            }
+            _ => None,
+        }
     }
 
     /// When [`Learner::tick`] is due.
@@ -600,7 +657,7 @@ impl Learner {
             LearnerPhase::Serving(serving) => serving.next_deadline(core),
             _ => self.next_heartbeat(),
         };
-        self.silence_until(core).into_iter().chain(phase_due).min()
+        [self.silence_until(core), phase_due].into_iter().flatten().min()
     }
 }
 

@@ -29,7 +29,7 @@ use self::confirmation::Confirmation;
 use self::digest_poll::DigestPolls;
 use self::duplicate_myid::Duplicates;
 use self::establishment::{Discovery, Establishment, NewEpoch};
-use self::support::GivingWay;
+use self::support::Yielding;
 use self::unleased::Unleased;
 use super::core::Core;
 use super::learner_handler::{
@@ -44,8 +44,10 @@ use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::database::session::SessionOwner;
 use crate::events::Event;
 use crate::metrics::{BasicSummary, Counter};
-use crate::replication::zab::{Acks, HistoryState, LoggedTxn, MemberCard, MoveMessage, Packet};
-use crate::time::{Instant, Millis, Now, earliest};
+use crate::replication::zab::{
+    Acks, HistoryState, LearnerRequest, LoggedTxn, MemberCard, MoveMessage, Packet, StateSummary,
+};
+use crate::time::{Instant, Millis, Now, SessionTimeout, earliest};
 use crate::wire::ids::{Epoch, LinkId, SessionId, Sid, Zxid};
 use crate::wire::proto::OpCode;
 
@@ -54,7 +56,7 @@ use crate::wire::proto::OpCode;
 pub(super) struct Leader {
     phase: LeaderPhase,
     learners: LearnerHandlers,
-    /// The first link of each learner. It stands for the learner as the owner of sessions, which it keeps when it reconnects.
+    /// The first link of each learner. It identifies the learner as the owner of sessions, even after it has reconnected.
     first_links: BTreeMap<Sid, LinkId>,
     /// Learners whose `myid` is that of a server that is connected already.
     duplicates: Duplicates,
@@ -66,12 +68,12 @@ pub(super) struct Leader {
     unleased: Unleased,
     /// When learners are pinged next.
     ping_at: Instant,
-    digests: DigestPolls,
+    digest_polls: DigestPolls,
     elected_at: Instant,
-    /// Until when supporters that have not connected are expected.
-    expects_until: Instant,
+    /// Until when this leader waits for servers that have voted for it and have not connected yet.
+    supporters_expected_until: Instant,
     /// Set once this leader begins to step down for a member that has data. From then on it commits nothing.
-    giving_way: Option<GivingWay>,
+    yielding: Option<Yielding>,
 }
 
 /// The phases of a leader. Each owns what exists only in it.
@@ -80,6 +82,13 @@ enum LeaderPhase {
     Discovery(Discovery),
     Establishment(Establishment),
     Broadcast(Box<Broadcast>),
+}
+
+/// When a leader that has not begun its epoch gives up.
+struct PhaseTimeout {
+    until: Instant,
+    /// What the leader waits for, for the log.
+    awaited: &'static str,
 }
 
 impl LeaderPhase {
@@ -94,8 +103,12 @@ impl LeaderPhase {
 
     /// The zxid of the epoch into which learners are synchronised, as soon as a quorum has accepted it.
     fn learners_epoch(&self) -> Option<Zxid> {
-        let is_comparing = matches!(self, Self::Establishment(establishment) if !establishment.synchronises());
-        self.epoch().filter(|_| !is_comparing).map(NewEpoch::zxid)
+        match self {
+            Self::Discovery(_) => None,
+            Self::Establishment(establishment) if !establishment.synchronises() => None,
+            Self::Establishment(establishment) => Some(establishment.epoch.zxid()),
+            Self::Broadcast(broadcast) => Some(broadcast.epoch.zxid()),
+        }
     }
 }
 
@@ -120,10 +133,10 @@ impl Leader {
             confirmation: Confirmation::default(),
             unleased: Unleased::default(),
             ping_at: now.instant + core.heartbeat_interval(),
-            digests: DigestPolls::new(core),
+            digest_polls: DigestPolls::new(core),
             elected_at: now.instant,
-            expects_until: now.instant + timeout,
-            giving_way: None,
+            supporters_expected_until: now.instant + timeout,
+            yielding: None,
         };
         // This server may be a quorum by itself.
         leader.try_agree(core, now);
@@ -159,7 +172,12 @@ impl Leader {
 
     /// Whether what is prepared now can still be committed.
     fn takes_writes(&self) -> bool {
-        self.broadcast().is_some_and(|broadcast| !broadcast.is_replaced()) && self.giving_way.is_none()
+        self.broadcast().is_some_and(|broadcast| !broadcast.is_replaced()) && self.yielding.is_none()
+    }
+
+    /// Whether this leader may make a txn now. During a hand-over it still commits, but makes no new txns.
+    fn makes_txns(&self) -> bool {
+        self.takes_writes() && !self.is_handing_over()
     }
 
     /// Whether clients may connect.
@@ -176,10 +194,10 @@ impl Leader {
         request: &SessionRequest,
     ) -> Outcome {
         let takes_clients = self.takes_clients(core) && !self.is_handing_over();
-        match self.coordinator_mut().filter(|_| takes_clients) {
-            Some(coordinator) => coordinator.connect(core, now, connection, request),
-            None => {
-                core.outbox.wake.extend(connection.lock().cut());
+        match self.coordinator_mut() {
+            Some(coordinator) if takes_clients => coordinator.connect(core, now, connection, request),
+            Some(_) | None => {
+                core.outbox.abort_client(connection);
                 Ok(())
             }
         }
@@ -187,18 +205,19 @@ impl Leader {
 
     /// Writes of this server's clients.
     pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) -> Outcome {
-        if matches!(self.phase, LeaderPhase::Broadcast(_)) && (!self.takes_writes() || self.is_handing_over()) {
+        if matches!(self.phase, LeaderPhase::Broadcast(_)) && !self.makes_txns() {
+            // The writes wait for the next leader, or for this one if its hand-over fails.
             core.clients.held.unsent.extend(requests);
             return Ok(());
         }
-        let syncs = requests.iter().any(|request| request.op == OpCode::SYNC);
-        let round = if syncs { self.confirmation.request() } else { 0 };
-        let reconfigures = requests.iter().any(|request| request.op == OpCode::RECONFIG);
-        let followers = if reconfigures { self.followers(core, now) } else { BTreeSet::new() };
+        let has_sync = requests.iter().any(|request| request.op == OpCode::SYNC);
+        let round = if has_sync { self.confirmation.request() } else { 0 };
+        let has_reconfig = requests.iter().any(|request| request.op == OpCode::RECONFIG);
+        let followers = if has_reconfig { self.followers(core, now) } else { BTreeSet::new() };
         match self.coordinator_mut() {
-            Some(coordinator) => coordinator.writes(core, now, requests, (&followers, round)),
+            Some(coordinator) => coordinator.writes(core, now, requests, &followers, round),
             None => {
-                requests.iter().for_each(|request| core.outbox.drop_request(&request.connection));
+                core.outbox.drop_requests(&requests);
                 Ok(())
             }
         }
@@ -206,10 +225,10 @@ impl Leader {
 
     /// An operator closes a session.
     pub(super) fn close_session(&mut self, core: &mut Core, now: Now, session: SessionId) -> Outcome {
-        let makes_txns = self.takes_writes() && !self.is_handing_over();
-        match self.coordinator_mut().filter(|_| makes_txns) {
-            Some(coordinator) => coordinator.close_session(core, now, session),
-            None => Ok(()),
+        let makes_txns = self.makes_txns();
+        match self.coordinator_mut() {
+            Some(coordinator) if makes_txns => coordinator.close_session(core, now, session),
+            Some(_) | None => Ok(()),
         }
     }
 
@@ -221,7 +240,7 @@ impl Leader {
             return Ok(());
         }
         if !core.quorum().leader_serves {
-            core.cut_held_if(|_| true);
+            core.abort_all_held();
             return Ok(());
         }
         broadcast.coordinator.take_held(core, now);
@@ -253,13 +272,14 @@ impl Leader {
     pub(super) fn learner_gone(&mut self, core: &mut Core, link: LinkId) {
         let Some(learner) = remove_learner(&mut self.learners, core, link) else { return };
         self.duplicates.remove(&link);
-        if let Some(sid) = learner.sid
-            && !self.learners.values().any(|other| other.sid == Some(sid) && other.is_synced())
-        {
-            self.acks.forget(sid);
+        if let Some(sid) = learner.sid {
+            let has_other_connection = self.learners.values().any(|other| other.sid == Some(sid) && other.is_synced());
+            if !has_other_connection {
+                self.acks.forget(sid);
+            }
         }
         // The quorum may have needed it; or it was the last one that had to hear of the next leader.
-        self.check_quorum_at(Instant::ORIGIN);
+        self.check_quorum_at_once();
         self.report_status(core);
         // Without it, the quorum may need a learner that could wait before.
         self.synchronise_waiting(core);
@@ -274,7 +294,7 @@ impl Leader {
     }
 
     fn reject(&mut self, core: &mut Core, rejected: impl IntoIterator<Item = Rejected>) {
-        for (link, reason) in rejected {
+        for Rejected { link, reason } in rejected {
             self.close(core, link, reason);
         }
     }
@@ -298,7 +318,7 @@ impl Leader {
             match (learner.stage, packet) {
                 (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, now, link, info)?,
                 (LearnerStage::EpochSent, Packet::AckEpoch { zxid, epoch }) => {
-                    self.epoch_accepted(core, now, link, (zxid, epoch))
+                    self.epoch_accepted(core, now, link, StateSummary::new(epoch, zxid));
                 }
                 (stage, Packet::Refuse(last)) if stage >= LearnerStage::EpochSent => {
                     self.refused(core, now, link, last)
@@ -327,28 +347,16 @@ impl Leader {
 
     /// Requests that a learner sends on behalf of its clients.
     fn request(&mut self, core: &mut Core, now: Now, link: LinkId, packet: Packet) -> Outcome {
+        // During a hand-over, whatever could cause a txn waits.
         if matches!(packet, Packet::Request(_) | Packet::Revalidate { .. })
             && let Some(pause) = self.pause_mut()
         {
             pause.deferred.push((link, packet));
             return Ok(());
         }
-        let takes_writes = self.takes_writes();
         match packet {
-            Packet::Request(_) if core.stopping || !takes_writes => {}
-            Packet::Request(request) => {
-                let reconfigures = request.op == OpCode::RECONFIG;
-                let followers = if reconfigures { self.followers(core, now) } else { BTreeSet::new() };
-                let owner = self.owner(link);
-                if let Some(coordinator) = self.coordinator_mut() {
-                    coordinator.learner_request(core, now, (owner, &request), &followers)?;
-                }
-                if request.op == OpCode::SYNC {
-                    self.sync(core, link);
-                } else if request.op == OpCode::CREATE_SESSION {
-                    self.note_served(now, link, request.session);
-                }
-            }
+            Packet::Request(_) if core.stopping || !self.takes_writes() => {}
+            Packet::Request(request) => self.forwarded_request(core, now, link, &request)?,
             Packet::Heartbeat(_) => self.send_confirmed(core, link, packet),
             Packet::LastWrites => core.outbox.send_to_learner(link, &packet),
             Packet::DataLimits(limits) => self.share_data_limits(core, link, &limits),
@@ -362,29 +370,63 @@ impl Leader {
             }
             // The session may have been created by a request that was deferred, and that this leader has dropped.
             Packet::Revalidate { .. } if self.is_handing_over() => {}
-            Packet::Revalidate { session, timeout } => {
-                let (owner, barrier) = (self.owner(link), self.unleased.barrier);
-                let makes_no_claims = self.learners.get(&link).is_some_and(|learner| !learner.features.is_zkd());
-                let Some(coordinator) = self.coordinator_mut() else { return Ok(()) };
-                if takes_writes && core.log.last < barrier {
-                    coordinator.propose_nothing(core, now)?;
-                }
-                core.config.metrics.count(Counter::revalidate_count, 1);
-                let valid = coordinator.revalidate(core, now, owner, (session, timeout));
-                if valid && takes_writes && makes_no_claims {
-                    coordinator.claim_for_learner(core, now, session)?;
-                }
-                self.send_confirmed(core, link, Packet::Revalidated { session, valid });
-            }
+            Packet::Revalidate { session, timeout } => self.revalidate(core, now, link, session, timeout)?,
             // Unknown kinds are ignored once the handshake is over (zab.md 1).
             other => debug!(?link, ?other, "ignored"),
         }
         Ok(())
     }
 
+    /// REQUEST: a write, a sync or a new session of a learner's client.
+    fn forwarded_request(&mut self, core: &mut Core, now: Now, link: LinkId, request: &LearnerRequest) -> Outcome {
+        let is_reconfig = request.op == OpCode::RECONFIG;
+        let followers = if is_reconfig { self.followers(core, now) } else { BTreeSet::new() };
+        let owner = self.owner(link);
+        if let Some(coordinator) = self.coordinator_mut() {
+            coordinator.learner_request(core, now, owner, request, &followers)?;
+        }
+        if request.op == OpCode::SYNC {
+            self.sync(core, link);
+        } else if request.op == OpCode::CREATE_SESSION {
+            self.note_served(now, link, request.session);
+        }
+        Ok(())
+    }
+
+    /// REVALIDATE: a client has reconnected at a learner, which asks whether its session is still alive.
+    fn revalidate(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        session: SessionId,
+        timeout: SessionTimeout,
+    ) -> Outcome {
+        let takes_writes = self.takes_writes();
+        let owner = self.owner(link);
+        let barrier = self.unleased.barrier;
+        let is_apache = self.learners.get(&link).is_some_and(|learner| !learner.features.is_zkd());
+        let Some(coordinator) = self.coordinator_mut() else { return Ok(()) };
+        // The response waits for the commit of the barrier (C7), and an idle ensemble would never propose that zxid.
+        if takes_writes && core.log.last < barrier {
+            coordinator.propose_nothing(core, now)?;
+        }
+        core.config.metrics.count(Counter::revalidate_count, 1);
+        let valid = coordinator.revalidate(core, now, owner, session, timeout);
+        if valid && takes_writes && is_apache {
+            coordinator.claim_for_learner(core, now, session)?;
+        }
+        self.send_confirmed(core, link, Packet::Revalidated { session, valid });
+        Ok(())
+    }
+
+    /// A learner as the owner of sessions.
     fn owner(&mut self, link: LinkId) -> SessionOwner {
-        let sid = self.learners.get(&link).and_then(|learner| learner.sid);
-        SessionOwner::Learner(sid.map_or(link, |sid| *self.first_links.entry(sid).or_insert(link)))
+        let first_link = match self.learners.get(&link).and_then(|learner| learner.sid) {
+            Some(sid) => *self.first_links.entry(sid).or_insert(link),
+            None => link,
+        };
+        SessionOwner::Learner(first_link)
     }
 
     /// A learner has told the limits on the tree's size that it knows. It is the authority only for its own.
@@ -398,7 +440,9 @@ impl Leader {
     /// that learns from it.
     fn share_cards(&mut self, core: &mut Core, link: LinkId, cards: &[(Sid, MemberCard)]) {
         let cards = self.credible(core, link, cards);
-        cards.iter().take(1).for_each(|(sid, _)| self.unleased.connected(*sid));
+        if let Some((sender, _)) = cards.first() {
+            self.unleased.connected(*sender);
+        }
         if core.learn_cards(&cards, 1) {
             self.send_to_all(core, Core::known_cards);
         } else if let Some(all) = core.known_cards() {
@@ -412,7 +456,7 @@ impl Leader {
         core.membership().configurations().any(|members| members.server(sid).is_some())
     }
 
-    /// What a learner has told about servers. One that is no member speaks only for itself.
+    /// The entries of a learner's report that this leader believes. A learner that is not a member may report only on itself.
     fn credible<T: Clone>(&self, core: &Core, link: LinkId, told: &[(Sid, T)]) -> Vec<(Sid, T)> {
         let mut told = told.to_vec();
         if !self.is_member(core, link) {
@@ -431,9 +475,10 @@ impl Leader {
 
     /// A learner has received more of its snapshot, or is storing it. If a quorum needs that learner, the quorum gets more time.
     pub(super) fn snapshot_progress(&mut self, core: &Core, now: Now, link: LinkId) {
-        let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < LearnerStage::Synced) else {
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        if learner.is_synced() {
             return;
-        };
+        }
         learner.heard_at = now.instant;
         if let LeaderPhase::Establishment(establishment) = &mut self.phase
             && learner.follower().is_some_and(|sid| core.membership().is_voter(sid))
@@ -485,61 +530,73 @@ impl Leader {
             broadcast.coordinator.tick(core, now, |session| self.unleased.may_expire(session))?;
         }
         self.admit_duplicates(core, now)?;
-        if let Some((until, awaited)) = self.timeout()
+        if let Some(PhaseTimeout { until, awaited }) = self.timeout()
             && now.instant >= until
         {
             return Err(Leave::because(format!("this leader timed out waiting for {awaited}")));
         }
         if now.instant >= self.ping_at {
-            self.ping_at = now.instant + core.heartbeat_interval();
-            self.update_unleased(core, now);
-            self.report_unheard(core, now);
-            self.check_disk(core, now)?;
-            self.give_up_reading(core, now);
-            self.excuse_common_stall(core, now);
-            self.ping(core, now);
-            self.digests.check_own(core);
-            self.check_silence(core, now)?;
-            core.cut_unleased(now);
-            self.consider_moving(core, now);
+            self.heartbeat(core, now)?;
         }
         self.commit_alone(core, now);
         self.check_quorum(core, now)
     }
 
-    /// Until the epoch has begun: when this leader times out, and what it waits for.
-    const fn timeout(&self) -> Option<(Instant, &'static str)> {
+    /// Does what is due once in each heartbeat interval.
+    fn heartbeat(&mut self, core: &mut Core, now: Now) -> Outcome {
+        self.ping_at = now.instant + core.heartbeat_interval();
+        self.update_unleased(core, now);
+        self.report_unheard(core, now);
+        self.check_disk(core, now)?;
+        self.give_up_reading(core, now);
+        self.excuse_common_stall(core, now);
+        self.ping(core, now);
+        self.digest_polls.check_own(core);
+        self.check_silence(core, now)?;
+        core.abort_if_lease_ends(now);
+        self.consider_moving(core, now);
+        Ok(())
+    }
+
+    /// The timeout of the current phase; `None` once the epoch has begun.
+    const fn timeout(&self) -> Option<PhaseTimeout> {
         match &self.phase {
-            LeaderPhase::Discovery(discovery) => Some((discovery.until, "a quorum to connect")),
-            LeaderPhase::Establishment(establishment) => Some((establishment.until, establishment.awaited())),
+            LeaderPhase::Discovery(discovery) => {
+                Some(PhaseTimeout { until: discovery.until, awaited: "a quorum to connect" })
+            }
+            LeaderPhase::Establishment(establishment) => {
+                Some(PhaseTimeout { until: establishment.until, awaited: establishment.awaited() })
+            }
             LeaderPhase::Broadcast(_) => None,
         }
     }
 
     /// Pings learners, and disconnects those that are silent or do not acknowledge.
     fn ping(&mut self, core: &mut Core, now: Now) {
-        let last_proposal = self.epoch().map(|_| core.log.last);
+        let last_proposal = if self.broadcast().is_some() { Some(core.log.last) } else { None };
         // The next leader relies on this limit, however long this server has been stopped (C7).
         let began_at = self.broadcast().map_or(now.instant, |broadcast| broadcast.since);
         let confirmed_at = core.database.read().confirmed_at();
         let is_unconfirmed = confirmed_at.is_some_and(|at| now.since(at.max(began_at)) > core.sync_limit());
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {
-            if let Some(reason) = learner.late(core, now.instant) {
-                late.push((*link, reason));
+            if let Some(reason) = learner.why_late(core, now.instant) {
+                late.push(Rejected { link: *link, reason });
             } else if is_unconfirmed && learner.is_serving() && !learner.features.has_leases() {
-                late.push((*link, "it has no leases, and no quorum has confirmed this leader for syncLimit"));
+                let reason = "it has no leases, and no quorum has confirmed this leader for syncLimit";
+                late.push(Rejected { link: *link, reason });
             }
             learner.note_missing_ack(now.instant, last_proposal);
             if learner.is_forwarded_to() && learner.is_observer() {
                 core.outbox.send_to_learner(*link, &self.confirmation.ping());
             }
+            // A learner with a duplicate `myid` is not admitted yet, so its handler does not know its features.
             let features = self.duplicates.get(link).map_or(learner.features, |duplicate| duplicate.info.features);
             if !learner.is_forwarded_to() && features.has_early_heartbeats() {
                 core.outbox.send_to_learner(*link, &Packet::Ping(Zxid::ZERO));
             }
         }
-        // Followers are pinged by the round.
+        // Followers get their PINGs with the next round, which begins at the end of this input.
         self.confirmation.request();
         self.reject(core, late);
     }
@@ -549,9 +606,11 @@ impl Leader {
         if self.can_admit_duplicate() {
             return Instant::ORIGIN;
         }
-        let phase_due = self.broadcast().map(|broadcast| broadcast.next_deadline(core));
-        let phase_due = phase_due.or_else(|| self.timeout().map(|(until, _)| until));
+        let phase_due = match self.broadcast() {
+            Some(broadcast) => Some(broadcast.next_deadline(core)),
+            None => self.timeout().map(|timeout| timeout.until),
+        };
         let due = earliest(self.ping_at, phase_due);
-        earliest(due, self.giving_way.map(|giving_way| giving_way.until))
+        earliest(due, self.yielding.map(|yielding| yielding.until))
     }
 }

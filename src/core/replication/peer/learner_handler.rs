@@ -52,13 +52,13 @@ pub(super) struct LearnerHandler {
     pub(super) has_configured_address: bool,
     /// When its last packet came.
     pub(super) heard_at: Instant,
-    /// See [`Core::excused_until`].
+    /// Until when its silence is no sign of failure. See [`Core::excused_until`].
     pub(super) excused_until: Option<Instant>,
     /// The last txn that it has acknowledged.
     pub(super) acked: Zxid,
     /// The last committed txn that it was sent before NEWLEADER. For these it sends no ACK.
     pub(super) synced_upto: Zxid,
-    /// What it may have committed early on its earlier connections. It is not synchronised to an older state than that.
+    /// The last txn that it may have committed early, on its earlier connections. It is not synchronised to an older state.
     pub(super) may_have_committed: Option<Zxid>,
     /// How it was synchronised. Only valid from [`LearnerStage::NewLeaderSent`] on.
     pub(super) synced_by: SyncMethod,
@@ -66,7 +66,7 @@ pub(super) struct LearnerHandler {
     missing_ack: Option<MissingAck>,
     /// The last round of PINGs that it has answered.
     pub(super) answered_round: u64,
-    /// If it does not understand EXPIRING: the last txn that ends a session which it has reported as active.
+    /// The last txn that ends a session which it has reported as active. Only kept if it does not understand EXPIRING.
     pub(super) last_expiry: Zxid,
     /// Whether it was sent the last UNHEARD of this epoch, which is empty.
     pub(super) knows_all_heard: bool,
@@ -91,11 +91,14 @@ impl LearnerHandler {
 
     /// FOLLOWERINFO or OBSERVERINFO: it has said who it is.
     pub(super) fn introduce(&mut self, info: LearnerInfo) {
-        (self.sid, self.is_observer, self.features) = (sid_of(info), info.observer, info.features);
+        self.sid = sid_of(info);
+        self.is_observer = info.observer;
+        self.features = info.features;
         self.stage = LearnerStage::Introduced;
     }
 
-    /// Only a learner with leases sends these packets. One of 0.2.0 has not shown that before.
+    /// Notes what a packet shows of its sender. Only a learner with leases sends these packets, and zkd 0.2.0 shows in no other way
+    /// that it has leases.
     pub(super) fn note_features(&mut self, packet: &Packet) {
         if let Packet::Heartbeat(_) | Packet::Cards(_) | Packet::DataLimits(_) = packet {
             self.features = self.features.max(PeerFeatures::V0_2);
@@ -108,7 +111,7 @@ impl LearnerHandler {
 
     /// Its `myid`, if it is a follower: followers acknowledge proposals. Whether its ACKs count is for the quorums to say.
     pub(super) fn follower(&self) -> Option<Sid> {
-        self.sid.filter(|_| !self.is_observer())
+        if self.is_observer { None } else { self.sid }
     }
 
     /// Whether it has accepted the epoch, and has not been sent DIFF, TRUNC or SNAP yet.
@@ -137,7 +140,9 @@ impl LearnerHandler {
     /// UPTODATE.
     pub(super) fn send_commit(&mut self, outbox: &mut Outbox, commit: &Packet) {
         let activates = matches!(commit, Packet::CommitAndActivate { .. });
-        if !self.features.is_zkd() && !self.is_serving() && (activates || !self.held_commits.is_empty()) {
+        let keeps_order = activates || !self.held_commits.is_empty();
+        let is_joining_apache = !self.features.is_zkd() && !self.is_serving();
+        if is_joining_apache && keeps_order {
             self.held_commits.push(commit.clone());
         } else {
             outbox.send_to_learner(self.link, commit);
@@ -146,7 +151,10 @@ impl LearnerHandler {
 
     /// Sends UNLEASED, if it understands that.
     pub(super) fn send_unleased(&self, core: &mut Core) {
-        let Some(list) = core.provenance.unleased.as_ref().filter(|_| self.features.tracks_unleased()) else { return };
+        if !self.features.tracks_unleased() {
+            return;
+        }
+        let Some(list) = &core.provenance.unleased else { return };
         let times = list.iter().map(|(sid, until)| (*sid, until.since(core.pauses.last_input_at()).0));
         core.outbox.send_to_learner(self.link, &Packet::Unleased(times.collect()));
     }
@@ -154,7 +162,9 @@ impl LearnerHandler {
     /// Sends UPTODATE: from now on the learner serves clients.
     pub(super) fn let_serve(&mut self, outbox: &mut Outbox, now: Now) {
         outbox.let_learner_serve(self.link);
-        self.held_commits.drain(..).for_each(|commit| outbox.send_to_learner(self.link, &commit));
+        for commit in self.held_commits.drain(..) {
+            outbox.send_to_learner(self.link, &commit);
+        }
         self.stage = LearnerStage::Serving;
         self.heard_at = now.instant;
     }
@@ -165,7 +175,7 @@ impl LearnerHandler {
     }
 
     /// Why it has to be disconnected, if it has to (zab.md 2): it is silent, or does not acknowledge.
-    pub(super) fn late(&self, core: &Core, now: Instant) -> Option<&'static str> {
+    pub(super) fn why_late(&self, core: &Core, now: Instant) -> Option<&'static str> {
         let timeout = core.sync_limit();
         let silence_max = match self.stage {
             LearnerStage::Serving => Some(timeout),
@@ -177,7 +187,7 @@ impl LearnerHandler {
             return Some("it has sent nothing for too long");
         }
         let is_overdue = self.owed_ack().is_some_and(|missing| now > missing.blamed_at + timeout);
-        is_overdue.then_some("it does not acknowledge proposals")
+        if is_overdue { Some("it does not acknowledge proposals") } else { None }
     }
 
     fn owed_ack(&self) -> Option<MissingAck> {
@@ -186,7 +196,9 @@ impl LearnerHandler {
 
     /// Restarts the time for its ACK if no quorum has that txn either.
     pub(super) fn excuse_uncommitted(&mut self, now: Instant, committed: Zxid) {
-        if let Some(missing) = self.missing_ack.as_mut().filter(|missing| missing.zxid > committed) {
+        if let Some(missing) = &mut self.missing_ack
+            && missing.zxid > committed
+        {
             missing.blamed_at = now;
         }
     }
@@ -206,9 +218,13 @@ impl LearnerHandler {
         if self.owed_ack().is_some() {
             return;
         }
-        let acknowledges = self.stage >= LearnerStage::Synced && !self.is_observer();
-        let missing = last.filter(|last| acknowledges && *last > self.settled_upto());
-        self.missing_ack = missing.map(|zxid| MissingAck { zxid, since: now, blamed_at: now });
+        let acknowledges = self.is_synced() && !self.is_observer();
+        self.missing_ack = match last {
+            Some(zxid) if acknowledges && zxid > self.settled_upto() => {
+                Some(MissingAck { zxid, since: now, blamed_at: now })
+            }
+            Some(_) | None => None,
+        };
     }
 }
 
@@ -241,8 +257,10 @@ pub(super) fn too_new(info: LearnerInfo, core: &Core) -> Option<String> {
     }
     // A server whose files have no version may have newer members in its database than this learner has.
     let config_version = core.membership().configurations().map(Ensemble::version).max().unwrap_or(0);
-    let is_newer = info.config_version > config_version;
-    is_newer.then(|| format!("its configuration {:x} is newer than {config_version:x}", info.config_version))
+    if info.config_version > config_version {
+        return Some(format!("its configuration {:x} is newer than {config_version:x}", info.config_version));
+    }
+    None
 }
 
 /// Sends CARDS or DATALIMITS to the learners that understand it.
@@ -254,8 +272,9 @@ pub(super) fn send_cards(learners: &LearnerHandlers, outbox: &mut Outbox, packet
 
 /// Another connection of the same server, if there is one.
 pub(super) fn earlier_connection(learners: &LearnerHandlers, link: LinkId, sid: Option<Sid>) -> Option<LinkId> {
-    sid?;
-    learners.iter().find_map(|(other, learner)| (*other != link && learner.sid == sid).then_some(*other))
+    let sid = sid?;
+    let earlier = learners.values().find(|learner| learner.link != link && learner.sid == Some(sid))?;
+    Some(earlier.link)
 }
 
 /// The learners as reports show them.

@@ -21,8 +21,12 @@ pub(super) enum SyncMethod {
     Snapshot,
 }
 
-/// A learner that has to be disconnected, and why.
-pub(super) type Rejected = (LinkId, &'static str);
+/// A learner that has to be disconnected.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rejected {
+    pub(super) link: LinkId,
+    pub(super) reason: &'static str,
+}
 
 /// Whether as many learners as allowed are being synchronised like this. Those that get txns from memory are done at once.
 fn is_throttled(learners: &LearnerHandlers, core: &Core, plan: SyncPlan) -> bool {
@@ -42,13 +46,15 @@ fn has_more(learner: &LearnerHandler, zxid: Zxid, last: Zxid) -> bool {
 
 /// Whether there is no quorum without this voter. Other connected learners that have more txns do not count.
 fn is_needed(learners: &LearnerHandlers, core: &Core, link: LinkId, last: Zxid) -> bool {
-    let may_join = |(other, learner): &(&LinkId, &LearnerHandler)| {
-        **other != link && !matches!(learner.stage, LearnerStage::Unsynced(zxid) if has_more(learner, zxid, last))
-    };
-    let others = || learners.iter().filter(may_join).filter_map(|(_, other)| other.follower());
-    let votes =
+    let is_voter =
         learners.get(&link).and_then(LearnerHandler::follower).is_some_and(|sid| core.membership().is_voter(sid));
-    votes && !core.quorums().is_quorum(|sid| sid == core.me() || others().any(|other| other == sid))
+    let is_ahead = |learner: &LearnerHandler| match learner.stage {
+        LearnerStage::Unsynced(zxid) => has_more(learner, zxid, last),
+        _ => false,
+    };
+    let others = || learners.values().filter(|other| other.link != link && !is_ahead(other));
+    let may_join = |sid| sid == core.me() || others().any(|other| other.follower() == Some(sid));
+    is_voter && !core.quorums().is_quorum(may_join)
 }
 
 /// Synchronises the learners that wait for it, as far as that is possible now. Followers come first: a quorum may need them.
@@ -56,12 +62,45 @@ fn is_needed(learners: &LearnerHandlers, core: &Core, link: LinkId, last: Zxid) 
 ///
 /// Before this is called, all proposals and commits so far must have been sent to the learners that are synchronised already.
 pub(super) fn synchronise_waiting(learners: &mut LearnerHandlers, core: &mut Core, epoch: Zxid) -> Vec<Rejected> {
-    let waiting = learners.values().filter(|learner| matches!(learner.stage, LearnerStage::Unsynced(_)));
+    let waiting = learners.values().filter(|learner| learner.awaits_sync());
     let mut waiting: Vec<_> = waiting.map(|learner| (learner.is_observer(), learner.link)).collect();
     waiting.sort_unstable();
-    waiting.into_iter().filter_map(|(_, link)| synchronise(learners, core, link, epoch)).collect()
+    let mut rejected = Vec::new();
+    for (_, link) in waiting {
+        if let Some(rejection) = synchronise(learners, core, link, epoch) {
+            rejected.push(rejection);
+        }
+    }
+    rejected
 }
 
+/// Whether a learner whose log ends at `zxid` has to wait until this server has applied more than `last`.
+fn has_to_wait(
+    learners: &LearnerHandlers,
+    learner: &LearnerHandler,
+    core: &Core,
+    zxid: Zxid,
+    last: Zxid,
+    epoch: Zxid,
+) -> bool {
+    // An Apache server waits until this one has overtaken it, unless there is no quorum without it.
+    if has_more(learner, zxid, last) {
+        // The epoch's first txn is no reason to wait: a snapshot from an earlier attempt has that zxid.
+        let has_writes_of_this_epoch = zxid > Zxid::new(epoch.epoch(), 1);
+        if has_writes_of_this_epoch || !is_needed(learners, core, learner.link, last) {
+            return true;
+        }
+    }
+    // An observer may come from another server, with txns whose COMMIT has not reached this master yet.
+    let is_master = core.role_status.mode == Mode::Follower;
+    if is_master && zxid.epoch() >= epoch.epoch() && zxid > last {
+        return true;
+    }
+    // A follower must not be set back behind what it has committed early (P3).
+    learner.may_have_committed.is_some_and(|committed| committed > last)
+}
+
+/// Sends a learner DIFF, TRUNC or SNAP, or begins to read the log for it, unless it has to wait.
 fn synchronise(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId, epoch: Zxid) -> Option<Rejected> {
     let learner = learners.get(&link)?;
     let LearnerStage::Unsynced(zxid) = learner.stage else { return None };
@@ -69,17 +108,10 @@ fn synchronise(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId, ep
     // An observer master may follow a leader whose epoch has no txns.
     let is_master = core.role_status.mode == Mode::Follower;
     let last = if is_master { applied.max(epoch) } else { applied };
-    let (has_more, is_of_this_epoch) = (has_more(learner, zxid, last), zxid.epoch() >= epoch.epoch());
-    // An Apache server waits until this one has overtaken it, unless there is no quorum without it. An observer may come from another
-    // server, with txns whose COMMIT has not reached this master yet.
-    // The epoch's first txn is no reason to wait: a snapshot from an earlier attempt has that zxid.
-    let has_writes_of_this_epoch = zxid > Zxid::new(epoch.epoch(), 1);
-    if has_more && (has_writes_of_this_epoch || !is_needed(learners, core, link, last))
-        || is_master && is_of_this_epoch && zxid > last
-        || learner.may_have_committed > Some(last)
-    {
+    if has_to_wait(learners, learner, core, zxid, last, epoch) {
         return None;
     }
+    let has_more = has_more(learner, zxid, last);
     let config = core.quorum();
     let mut plan = plan_sync(&core.log.history, last, zxid, learner.features, config.force_snapshot_sync);
     if matches!(plan, SyncPlan::Log { .. }) && config.log_sync_factor.is_none() {
@@ -87,10 +119,15 @@ fn synchronise(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId, ep
     }
     // Followers are never throttled: without them there is no quorum.
     if learner.is_observer() && is_throttled(learners, core, plan) {
-        return Some((link, "too many other learners are being synchronised; it has to reconnect later"));
+        return Some(Rejected {
+            link,
+            reason: "too many other learners are being synchronised; it has to reconnect later",
+        });
     }
     let learner = learners.get_mut(&link)?;
-    core.members.releases.extend(learner.sid.map(|sid| (sid, learner.features)));
+    if let Some(sid) = learner.sid {
+        core.members.releases.insert(sid, learner.features);
+    }
     // Whoever has a part of this history must know who may be serving its sessions.
     learner.send_unleased(core);
     debug!(learner = learner.sid.map(|sid| sid.0), has = %zxid, last = %last, ?plan, "synchronising a learner");
@@ -131,11 +168,14 @@ pub(super) fn log_read(
     let LearnerStage::ReadingLog { from, until } = learner.stage else { return None };
     // The txns in memory are limited in bytes even while they are needed, so the oldest may be gone.
     let is_kept = core.log.history.bounds().is_none_or(|(min, _)| min <= until);
-    let Some(txns) = txns.filter(|_| is_kept) else {
-        core.log.history.release();
-        // The learner gets a snapshot.
-        learner.stage = LearnerStage::Unsynced(Zxid(-1));
-        return synchronise(learners, core, link, epoch);
+    let txns = match txns {
+        Some(txns) if is_kept => txns,
+        Some(_) | None => {
+            core.log.history.release();
+            // A learner without any txn gets a snapshot.
+            learner.stage = LearnerStage::Unsynced(Zxid(-1));
+            return synchronise(learners, core, link, epoch);
+        }
     };
     let read = txns.last().map_or(from, |(zxid, _)| *zxid);
     let last = core.log.history.bounds().map_or(read, |(_, max)| max);
@@ -169,7 +209,8 @@ fn send_new_leader(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId
         }
     }
     learner.synced_upto = core.database.read().last_zxid();
-    (learner.stage, learner.synced_by) = (LearnerStage::NewLeaderSent, method);
+    learner.stage = LearnerStage::NewLeaderSent;
+    learner.synced_by = method;
     let counter = match method {
         SyncMethod::Txns => Counter::diff_count,
         SyncMethod::Snapshot => Counter::snap_count,

@@ -16,11 +16,11 @@ pub(super) struct Leave {
 pub(super) enum AfterRole {
     /// An election.
     Election,
-    /// An election that does not wait for this server, unless it speaks up.
+    /// An election that does not wait for the named server, unless it sends a notification.
     Without(Sid),
-    /// An election after this time.
+    /// An election after a pause.
     Pause(Millis),
-    /// An election in which this leader is passed over for this time.
+    /// An election in which a leader is passed over for a time.
     Avoid(Sid, Millis),
     /// The next role without an election.
     HandOver(HandOver),

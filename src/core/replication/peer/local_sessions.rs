@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::core::Core;
+use super::core::{Core, ServiceMode};
 use crate::database::pipeline::{ClientConnection, SessionRequest};
 use crate::database::session::{Session, SessionOwner, Sessions};
 use crate::events::Event;
@@ -14,13 +14,18 @@ use crate::wire::ids::{ConnectionId, SessionId};
 #[derive(Debug)]
 pub(super) struct LocalSessions {
     sessions: Sessions,
-    read_only: bool,
+    mode: ServiceMode,
 }
 
 impl LocalSessions {
-    /// No sessions yet. `read_only` is what clients are told of the server's mode.
-    pub(super) fn new(core: &Core, read_only: bool) -> Self {
-        Self { sessions: Sessions::new(core.config.settings.tick()), read_only }
+    /// No sessions yet, on a server that takes writes.
+    pub(super) fn new(core: &Core) -> Self {
+        Self { sessions: Sessions::new(core.config.settings.tick()), mode: ServiceMode::ReadWrite }
+    }
+
+    /// No sessions yet, on a read-only server.
+    pub(super) fn read_only(core: &Core) -> Self {
+        Self { mode: ServiceMode::ReadOnly, ..Self::new(core) }
     }
 
     /// All local sessions.
@@ -38,7 +43,9 @@ impl LocalSessions {
     ) {
         let session = core.new_session(|id| self.sessions.get(id).is_some());
         self.open(core, now, connection, session, request);
-        self.sessions.get(session).iter().for_each(|new| new.heartbeat.begin_locally(core.database.read().last_zxid()));
+        if let Some(new) = self.sessions.get(session) {
+            new.heartbeat.begin_locally(core.database.read().last_zxid());
+        }
     }
 
     /// A client reconnects to its session. Returns false if that is not a local session.
@@ -55,7 +62,9 @@ impl LocalSessions {
         tracked.owner = None;
         // The old connection is closed before the password is checked (CL-10).
         core.clients.warn_of_takeover(session, old, connection);
-        core.cut_connection(old);
+        if let Some(old) = old {
+            core.abort_connection(old);
+        }
         self.attach(core, now, connection, request);
         true
     }
@@ -71,7 +80,7 @@ impl LocalSessions {
         if core.has_password(request) {
             self.open(core, now, connection, request.session, request);
         } else {
-            core.outbox.wake.extend(connection.refuse(request.read_only.map(|_| self.read_only)));
+            core.outbox.refuse_client(connection, self.mode.flag_for(request));
         }
     }
 
@@ -86,8 +95,8 @@ impl LocalSessions {
         let timeout = core.config.session_timeouts().negotiate(request.timeout_ms);
         let tracked = self.sessions.track(now, session, timeout);
         tracked.owner = Some(SessionOwner::Connection(connection.id));
-        let read_only = request.read_only.map(|_| self.read_only);
-        core.open_connection(connection, (session, timeout), Arc::clone(&tracked.heartbeat), read_only);
+        let read_only = self.mode.flag_for(request);
+        core.open_connection(connection, session, timeout, Arc::clone(&tracked.heartbeat), read_only);
         core.clients.connections.insert(Arc::clone(connection));
     }
 
@@ -98,7 +107,9 @@ impl LocalSessions {
 
     /// A connection is gone. Its session waits for another one until it expires.
     pub(super) fn disconnected(&mut self, session: SessionId, connection: ConnectionId) {
-        if let Some(session) = self.sessions.get_mut(session).filter(|s| s.connection() == Some(connection)) {
+        if let Some(session) = self.sessions.get_mut(session)
+            && session.connection() == Some(connection)
+        {
             session.owner = None;
         }
     }
@@ -115,16 +126,19 @@ impl LocalSessions {
         }
         for session in self.sessions.expire(now) {
             Event::LocalSessionExpired { session }.report();
-            let connection = self.sessions.remove(session).and_then(|session| session.connection());
-            core.cut_connection(connection);
+            if let Some(connection) = self.sessions.remove(session).and_then(|session| session.connection()) {
+                core.abort_connection(connection);
+            }
         }
     }
 
     /// An operator closes a session. Returns false if it is not a local one.
     pub(super) fn close(&mut self, core: &mut Core, session: SessionId) -> bool {
         let Some(closed) = self.sessions.remove(session) else { return false };
-        core.cut_held(session);
-        core.cut_connection(closed.connection());
+        core.abort_held(session);
+        if let Some(connection) = closed.connection() {
+            core.abort_connection(connection);
+        }
         true
     }
 

@@ -48,7 +48,7 @@ use crate::replication::zab::{EnsembleRecord, LeaderMessage, LoggedTxn, Membersh
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::{ConnectionId, Epoch, LinkId, SessionId, Sid, Zxid};
 
-pub use self::core::{OracleAnswer, RepairState, VoterTooSmall};
+pub use self::core::{OracleAnswer, ProposalSizes, RepairState, VoterTooSmall};
 pub use crate::replication::zab::MemberCard;
 pub use backups::HistoryExtent;
 pub use config::{EnsembleConfig, PeerConfig, PeerLimits, ReloadedSettings};
@@ -70,8 +70,13 @@ pub enum Input {
     Durable(Durable),
     /// Whether the log, or another file that a role needs, waits for space on its disk.
     DiskFull(bool),
-    /// [`Output::SnapshotToLearner`] is done: the number of its tree walk, and whether the snapshot was complete.
-    SnapshotSent(u64, bool),
+    /// [`Output::SnapshotToLearner`] is done.
+    SnapshotSent {
+        /// The number of the snapshot: [`SnapshotStart::walk`].
+        snapshot: u64,
+        /// Whether all of it was sent.
+        is_complete: bool,
+    },
     /// [`Output::WriteSnapshot`] is done: the number of its tree walk, and up to where the file is synced. `None`: there is no
     /// file.
     SnapshotWritten(u64, Option<Durable>),
@@ -264,7 +269,7 @@ pub enum LearnerPort {
 /// The beginning of a snapshot. A tree walk yields the rest.
 #[derive(Debug)]
 pub struct SnapshotStart {
-    /// The number of the tree walk.
+    /// The number of the tree walk, which also identifies the snapshot.
     pub walk: u64,
     /// The last txn in the snapshot, which also names the file.
     pub zxid: Zxid,
@@ -315,7 +320,7 @@ pub trait StateMachine {
     fn poll_output(&mut self) -> Option<Output>;
     /// Wakes the tasks of the client connections that have something to send.
     fn wake_clients(&mut self);
-    /// When [`Input::Tick`] is due, on the steady clock.
+    /// When [`Input::Tick`] is due.
     fn next_deadline(&self) -> Option<Instant>;
 }
 

@@ -5,7 +5,7 @@ use super::leading::Leader;
 use super::leave::AfterRole;
 use super::role_status::{Mode, RoleStatus};
 use super::server::{QuorumPeer, Role};
-use crate::config::{ServerAddress, ServerSpec};
+use crate::config::ServerAddress;
 use crate::events::Event;
 use crate::replication::zab::{Election, EnsembleRecord, HistoryState, Oracle};
 use crate::time::{Instant, Millis, Now};
@@ -14,34 +14,56 @@ use crate::wire::ids::{Sid, Zxid};
 /// How often the reason in the [`RoleStatus`] is brought up to date.
 const REPORT_EVERY: Millis = Millis(1000);
 /// How often the reason is logged.
-const TELL_EVERY: Millis = Millis(10_000);
+const LOG_EVERY: Millis = Millis(10_000);
 /// How long other servers have to respond before they are reported as unreachable.
 const ANSWER_TIMEOUT: Millis = Millis(2000);
 
 /// What is known about the time without service.
 #[derive(Debug, Default)]
 pub(super) struct NoService {
-    /// When the reason is reported next, and when it is logged next; `None` while this server serves.
-    due: Option<(Instant, Instant)>,
-    /// Why the last role ended, and when.
-    ended: Option<(String, Instant)>,
+    /// `None` while this server serves.
+    due: Option<Due>,
+    ended: Option<EndedRole>,
     /// Why this server could not join its last leader. Unlike other ends of a role, this is likely to happen again.
     refusal: Option<String>,
+}
+
+/// When the reason for not serving is given next.
+#[derive(Clone, Copy, Debug)]
+struct Due {
+    /// In the [`RoleStatus`].
+    report_at: Instant,
+    /// In the log.
+    log_at: Instant,
+}
+
+impl Due {
+    fn earliest(self) -> Instant {
+        self.report_at.min(self.log_at)
+    }
+}
+
+/// Why the last role ended, and when.
+#[derive(Debug)]
+struct EndedRole {
+    reason: String,
+    at: Instant,
 }
 
 impl NoService {
     /// Notes whether this server serves.
     pub(super) fn note(&mut self, now: Now, serves: bool) {
         if serves {
-            (self.due, self.refusal) = (None, None);
+            self.due = None;
+            self.refusal = None;
         } else {
-            self.due.get_or_insert((now.instant + REPORT_EVERY, now.instant + TELL_EVERY));
+            self.due.get_or_insert(Due { report_at: now.instant + REPORT_EVERY, log_at: now.instant + LOG_EVERY });
         }
     }
 
     /// A role has ended.
     pub(super) fn role_ended(&mut self, now: Now, reason: &str, next: AfterRole) {
-        self.ended = Some((reason.to_owned(), now.instant));
+        self.ended = Some(EndedRole { reason: reason.to_owned(), at: now.instant });
         self.refusal = match next {
             AfterRole::Avoid(leader, _) => Some(format!("it does not follow server {}: {reason}", leader.0)),
             AfterRole::Pause(_) => Some(reason.to_owned()),
@@ -50,18 +72,21 @@ impl NoService {
     }
 
     fn why_ended(&self) -> String {
-        let ended = self.refusal.as_ref().or_else(|| self.ended.as_ref().map(|(reason, _)| reason));
-        ended.map_or("it is still starting", String::as_str).to_owned()
+        match (&self.refusal, &self.ended) {
+            (Some(refusal), _) => refusal.clone(),
+            (None, Some(ended)) => ended.reason.clone(),
+            (None, None) => "it is still starting".to_owned(),
+        }
     }
 
     /// Why the last role ended, if it ended recently.
     fn just_ended(&self, now: Now) -> Option<&str> {
-        let (reason, ended_at) = self.ended.as_ref()?;
-        (now.instant < *ended_at + ANSWER_TIMEOUT).then_some(reason)
+        let ended = self.ended.as_ref()?;
+        if now.instant < ended.at + ANSWER_TIMEOUT { Some(&ended.reason) } else { None }
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.due.map(|(report_at, tell_at)| report_at.min(tell_at))
+        self.due.map(Due::earliest)
     }
 }
 
@@ -74,39 +99,44 @@ impl QuorumPeer {
 
     /// Reports and logs why this server does not serve, if it is time.
     pub(super) fn explain_no_service(&mut self, now: Now) {
-        let (Some(election), Some((report_at, mut tell_at))) = (&self.election, self.no_service.due) else { return };
-        if now.instant < report_at.min(tell_at) {
+        let Some(election) = &self.election else { return };
+        let Some(mut due) = self.no_service.due else { return };
+        if now.instant < due.earliest() {
             return;
         }
         let reason = self.why_no_service(now, election);
-        if now.instant >= tell_at {
-            tell_at = now.instant + TELL_EVERY;
+        if now.instant >= due.log_at {
+            due.log_at = now.instant + LOG_EVERY;
             Event::NotServing { reason: &reason }.report();
         }
-        self.no_service.due = Some((now.instant + REPORT_EVERY, tell_at));
+        due.report_at = now.instant + REPORT_EVERY;
+        self.no_service.due = Some(due);
         if self.core.role_status.no_service.as_ref() != Some(&reason) {
             self.core.report_status(RoleStatus { no_service: Some(reason), ..self.core.role_status.clone() });
         }
     }
 
     fn why_no_service(&self, now: Now, election: &Election) -> String {
-        let (core, refusal) = (&self.core, self.no_service.refusal.as_ref());
+        let core = &self.core;
+        let refusal = self.no_service.refusal.as_ref();
         match &self.role {
             _ if core.disk_full => "the disk of dataDir or dataLogDir is full; free some space on it".to_owned(),
             Role::Looking { .. } => {
                 let just_ended = self.no_service.just_ended(now);
                 let silent = election.silent(core.membership());
+                // An old refusal would hide that the quorum has been lost since.
                 let is_current = just_ended.is_some() || core.quorums().is_quorum(|sid| !silent.contains(&sid));
-                match (refusal.filter(|_| is_current), just_ended) {
-                    (Some(refusal), _) => refusal.clone(),
-                    (None, Some(ended)) => format!("a new leader election has started: {ended}"),
-                    (None, None) => why_no_leader(core, election),
+                match (refusal, just_ended) {
+                    (Some(refusal), _) if is_current => refusal.clone(),
+                    (_, Some(ended)) => format!("a new leader election has started: {ended}"),
+                    (_, None) => why_no_leader(core, election),
                 }
             }
             Role::Leading(leading) => why_no_followers(core, leading),
             Role::Following(following) => {
                 let leader = following.leader;
-                let (sid, at) = (leader.0, place(core, leader, |address| address.quorum_port));
+                let sid = leader.0;
+                let at = addresses(core, leader, |address| address.quorum_port);
                 match (following.awaited_history(), refusal) {
                     (Some(awaited), _) => {
                         format!("it is synchronising with server {sid} ({at}), and waits for {awaited}")
@@ -199,11 +229,13 @@ fn why_no_followers(core: &Core, leading: &Leader) -> String {
 /// Lists servers as `server 2 (host:3888), server 3 (host:3888)`.
 fn list(core: &Core, servers: Vec<Sid>, port: impl Fn(&ServerAddress) -> u16 + Copy) -> String {
     let named: Vec<_> =
-        servers.into_iter().map(|sid| format!("server {} ({})", sid.0, place(core, sid, port))).collect();
+        servers.into_iter().map(|sid| format!("server {} ({})", sid.0, addresses(core, sid, port))).collect();
     named.join(", ")
 }
 
-fn place(core: &Core, sid: Sid, port: impl Fn(&ServerAddress) -> u16) -> String {
-    let at = |server: &ServerSpec| server.addresses.iter().map(|at| at.at(port(at))).collect::<Vec<_>>().join("|");
-    core.membership().server(sid).map_or_else(|| "an unknown address".to_owned(), at)
+/// A server's addresses with one of its ports, as `host:3888|other:3888`.
+fn addresses(core: &Core, sid: Sid, port: impl Fn(&ServerAddress) -> u16) -> String {
+    let Some(server) = core.membership().server(sid) else { return "an unknown address".to_owned() };
+    let addresses: Vec<_> = server.addresses.iter().map(|address| address.at(port(address))).collect();
+    addresses.join("|")
 }

@@ -28,18 +28,20 @@ impl QuorumPeer {
     }
 
     /// Applies new settings to reads and writes, and tells the other members the new data limit.
-    pub(super) fn change_settings(
-        &mut self,
-        ReloadedSettings { settings, auth, limits, database_limits }: ReloadedSettings,
-    ) {
+    pub(super) fn change_settings(&mut self, reloaded: ReloadedSettings) {
+        let ReloadedSettings { settings, auth, limits, database_limits } = reloaded;
         let core = &mut self.core;
         let mut database = core.database.write();
         database.configure(Arc::clone(&settings));
         database.set_auth(Arc::clone(&auth));
         database.set_limits(database_limits);
         drop(database);
-        (core.config.settings, core.config.auth, core.config.limits) = (settings, auth, limits);
-        self.role.coordinator_mut().into_iter().for_each(|coordinator| coordinator.update_limits(core));
+        core.config.settings = settings;
+        core.config.auth = auth;
+        core.config.limits = limits;
+        if let Some(coordinator) = self.role.coordinator_mut() {
+            coordinator.update_limits(core);
+        }
         self.pass_on(Core::data_limits);
     }
 
@@ -72,9 +74,8 @@ impl QuorumPeer {
         Ok(())
     }
 
-    pub(super) fn move_leader(&mut self, now: Now, wanted: Option<Sid>, is_dry_run: bool) {
+    pub(super) fn move_leader(&mut self, now: Now, request: MoveRequest) {
         let core = &mut self.core;
-        let request = MoveRequest { asker: core.me(), wanted, is_dry_run };
         let verdict = match &mut self.role {
             Role::Leading(leader) => return leader.move_asked(core, now, request, None),
             Role::Following(learner) if learner.can_send_cards() => {
@@ -82,7 +83,7 @@ impl QuorumPeer {
                 return;
             }
             Role::Following(learner) if learner.epoch().is_some() => match learner.leader {
-                leader if wanted == Some(leader) => Ok(leader),
+                leader if request.wanted == Some(leader) => Ok(leader),
                 Sid(leader) => Err(format!(
                     "the leader, server {leader}, or an observer master on the way to it runs Apache ZooKeeper or an earlier \
                      release of zkd; such a leader gives up the leadership only when it is restarted"

@@ -51,21 +51,38 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// Something that does not depend on the log.
+    /// Queues an output that does not depend on the log.
     pub(super) fn push(&mut self, output: Output) {
         self.outputs.push_back(output);
     }
 
-    /// Something that has to happen after all records so far were handed to the log.
+    /// Queues an output that has to be executed after all records so far were handed to the log.
     pub(super) fn after_log(&mut self, output: Output) {
         self.append_records();
         self.outputs.push_back(output);
     }
 
+    /// Closes a client's connection at once, without sending what waits there.
+    pub(super) fn abort_client(&mut self, connection: &ClientConnection) {
+        self.wake.extend(connection.lock().cut());
+    }
+
+    /// Tells a client that the session which it asks for has expired, and closes its connection.
+    pub(super) fn refuse_client(&mut self, connection: &ClientConnection, read_only: Option<bool>) {
+        self.wake.extend(connection.refuse(read_only));
+    }
+
     /// Closes a connection without responding to one of its writes.
     pub(super) fn drop_request(&mut self, connection: &ClientConnection) {
         connection.statistics().outstanding.fetch_sub(1, Relaxed);
-        self.wake.extend(connection.lock().cut());
+        self.abort_client(connection);
+    }
+
+    /// Closes the connections of these writes without responding to them.
+    pub(super) fn drop_requests(&mut self, requests: &[WriteRequest]) {
+        for request in requests {
+            self.drop_request(&request.connection);
+        }
     }
 
     /// Appends a record to the log.
@@ -89,7 +106,9 @@ impl Outbox {
 
     /// Hands over the packets of this input.
     pub(super) fn send_packets(&mut self) {
-        if let Some(link) = self.leader.filter(|_| !self.send_to_leader.is_empty()) {
+        if !self.send_to_leader.is_empty()
+            && let Some(link) = self.leader
+        {
             self.outputs.push_back(Output::ToLeader(link, std::mem::take(&mut self.send_to_leader)));
         }
         for (link, packets) in self.to_learners.iter_mut().filter(|(_, packets)| !packets.is_empty()) {
@@ -162,8 +181,10 @@ impl Outbox {
 
     /// Sends a learner the whole database, after the packets so far and before those that follow.
     pub(super) fn snapshot_to_learner(&mut self, link: LinkId, start: SnapshotStart) {
-        if let Some(packets) = self.to_learners.get_mut(&link).map(std::mem::take).filter(|packets| !packets.is_empty())
+        if let Some(packets) = self.to_learners.get_mut(&link)
+            && !packets.is_empty()
         {
+            let packets = std::mem::take(packets);
             self.after_log(Output::ToLearner(link, packets));
         }
         self.after_log(Output::SnapshotToLearner(link, start));

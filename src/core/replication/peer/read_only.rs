@@ -22,21 +22,19 @@ impl ReadOnlyService {
     pub(super) fn begin(core: &mut Core, now: Now) -> Self {
         Event::ReadOnly.report();
         // Only a connect response can tell a client that its server is read-only.
-        core.cut_held_if(ClientConnection::accepts_read_only);
+        core.abort_held_if(ClientConnection::accepts_read_only);
         // Clients may have seen any txn in the log at other servers.
         core.apply_log(now);
         let since = core.database.read().last_zxid();
-        let serving_since = now.instant;
-        let (mode, no_service) = (Mode::ReadOnly, core.role_status.no_service.clone());
         core.report_status(RoleStatus {
-            mode,
+            mode: Mode::ReadOnly,
             serves: true,
             since,
-            serving_since,
-            no_service,
+            serving_since: now.instant,
+            no_service: core.role_status.no_service.clone(),
             ..RoleStatus::default()
         });
-        Self { local: LocalSessions::new(core, true) }
+        Self { local: LocalSessions::read_only(core) }
     }
 
     pub(super) fn connect(
@@ -55,12 +53,13 @@ impl ReadOnlyService {
         // With local sessions, an unknown session may have been a local one of another server. Then it is over. Without them, it
         // may be newer than this server's database.
         let is_over = !is_new && !is_known && core.quorum().local_sessions;
-        if core.stopping || request.read_only != Some(true) || !(is_new || is_known || is_over) {
-            core.outbox.wake.extend(connection.lock().cut());
+        let can_answer = is_new || is_known || is_over;
+        if core.stopping || request.read_only != Some(true) || !can_answer {
+            core.outbox.abort_client(connection);
         } else if is_new {
             self.local.create(core, now, connection, request);
         } else if is_over {
-            core.outbox.wake.extend(connection.refuse(Some(true)));
+            core.outbox.refuse_client(connection, Some(true));
         } else if !self.local.reattach(core, now, connection, request) {
             self.local.attach(core, now, connection, request);
         }
@@ -69,11 +68,12 @@ impl ReadOnlyService {
     /// Refuses all writes, because they need a quorum. A client may end its session.
     pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) {
         for request in requests {
-            let mut error = ErrorCode::NOT_READ_ONLY;
-            if request.op == OpCode::CLOSE_SESSION {
+            let error = if request.op == OpCode::CLOSE_SESSION {
                 self.local.remove(request.session);
-                error = ErrorCode::OK;
-            }
+                ErrorCode::OK
+            } else {
+                ErrorCode::NOT_READ_ONLY
+            };
             core.log.in_flight.refuse(error, Origin::of(request), &core.database.read(), now, &mut core.outbox.wake);
         }
     }

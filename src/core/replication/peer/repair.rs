@@ -10,7 +10,9 @@ use crate::wire::ids::{Sid, Zxid};
 /// R2: whether the other members can have a leader without `me`, so that `me` need not have the only copy of a txn.
 #[must_use]
 pub fn can_be_repaired(me: Sid, members: &Ensemble, has_oracle: bool) -> bool {
-    members.is_quorum(|sid| sid != me) || has_oracle && members.voters().count() == 2
+    let others_are_a_quorum = members.is_quorum(|sid| sid != me);
+    let other_may_serve_alone = has_oracle && members.voters().count() == 2;
+    others_are_a_quorum || other_may_serve_alone
 }
 
 /// What the files of a server have to contain.
@@ -37,11 +39,14 @@ impl QuorumPeer {
     pub fn expected_files(&self) -> Option<ExpectedFiles> {
         let core = &self.core;
         let is_member = self.election.is_some();
-        let serves = self.writes_snapshots() && core.is_free() && (!is_member || core.role_status.epoch > 0);
-        serves.then(|| ExpectedFiles {
+        let has_role = !is_member || core.role_status.epoch > 0;
+        if !has_role || !self.writes_snapshots() || !core.is_disk_work_done() {
+            return None;
+        }
+        Some(ExpectedFiles {
             role_since: core.role_status.serving_since,
             durable: core.log.durable.zxid(),
-            member: is_member.then(|| (core.epochs, core.provenance.record.clone())),
+            member: if is_member { Some((core.epochs, core.provenance.record.clone())) } else { None },
         })
     }
 

@@ -26,7 +26,8 @@ impl QuorumPeer {
             (Some(_), _) => Event::StoppedFollowing { reason: &reason }.report(),
             (None, _) => Event::StoppedServing { reason: &reason }.report(),
         }
-        let (mut not_before, mut hand_over) = (now.instant, None);
+        let mut not_before = now.instant;
+        let mut hand_over = None;
         if let Some(election) = &mut self.election {
             election.pause();
             match next {
@@ -37,7 +38,8 @@ impl QuorumPeer {
                 AfterRole::HandOver(named) => hand_over = Some(named),
             }
         }
-        let (mut local, mut upstream) = (None, Upstream::Leader);
+        let mut local = None;
+        let mut upstream = Upstream::Leader;
         match &mut self.role {
             Role::Leading(leader) => {
                 self.core.outbox.after_log(Output::Listen(None));
@@ -46,7 +48,8 @@ impl QuorumPeer {
             Role::Following(learner) => {
                 learner.leave(&mut self.core);
                 if let Some(clients) = learner.clients_mut() {
-                    (upstream, local) = (clients.upstream, clients.local.take());
+                    upstream = clients.upstream;
+                    local = clients.local.take();
                 }
                 if self.core.observes() && hand_over.is_none() {
                     let jitter = Millis(self.core.random.u64(0..self.core.quorum().observer_election_ms.max(1)));
@@ -85,8 +88,8 @@ impl QuorumPeer {
         assert!(self.core.is_settled(), "a server votes before its history is on disk");
         let timeout = self.core.config.settings.tick().max(READ_ONLY_AFTER);
         // Without its data it would tell clients that their znodes do not exist.
-        let reads = self.core.quorum().read_only_mode && self.core.provenance.state == HistoryState::Known;
-        let read_only_at = reads.then_some(now.instant + timeout);
+        let may_serve_reads = self.core.quorum().read_only_mode && self.core.provenance.state == HistoryState::Known;
+        let read_only_at = if may_serve_reads { Some(now.instant + timeout) } else { None };
         self.role = Role::Looking { read_only_at, read_only: None };
         self.core.outbox.after_log(Output::ElectionStarted);
         self.core.detector.search_began(now);
@@ -99,9 +102,13 @@ impl QuorumPeer {
     pub(super) fn learn_members(&mut self, now: Now, from: Sid, heard: &Notification) -> Outcome {
         let Some(members) = self.core.members.parse(heard) else { return Ok(()) };
         self.core.note_config(from, &members);
-        let (Role::Looking { .. }, Some(election)) = (&self.role, &mut self.election) else { return Ok(()) };
+        let Role::Looking { .. } = self.role else { return Ok(()) };
+        let Some(election) = &mut self.election else { return Ok(()) };
         let is_news = self.core.adopt_members(now, members.clone());
-        [members].iter().chain(&heard.second_members()).for_each(|members| self.core.learn_candidates(from, members));
+        self.core.learn_candidates(from, &members);
+        if let Some(second) = heard.second_members() {
+            self.core.learn_candidates(from, &second);
+        }
         if !is_news {
             return Ok(());
         }
@@ -117,7 +124,7 @@ impl QuorumPeer {
         let Some(election) = &mut self.election else { return };
         election.call_missing_voters(now, self.core.membership());
         let is_looking = matches!(self.role, Role::Looking { .. });
-        let elected = is_looking.then(|| election.step(now, self.core.quorums())).flatten();
+        let elected = if is_looking { election.step(now, self.core.quorums()) } else { None };
         while let Some((sid, notification)) = election.poll_send() {
             self.core.outbox.push(Output::Notify(sid, notification));
         }
@@ -147,7 +154,7 @@ impl QuorumPeer {
     /// Leads or follows. A leader's quorum has to connect within `timeout`.
     fn take_role(&mut self, now: Now, leader: Sid, timeout: Millis) {
         if let Role::Looking { read_only: Some(_), .. } = self.role {
-            self.core.cut_unheld();
+            self.core.abort_unheld();
             self.report_looking();
         }
         self.role = if leader == self.core.me() {

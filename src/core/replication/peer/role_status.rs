@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::ProposalSizes;
 use crate::replication::zab::{EnsembleId, MemberCard, Membership, MoveRequest};
 use crate::time::Instant;
 use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
@@ -115,8 +116,8 @@ pub struct ExpirySets {
 pub struct PeerCounters {
     /// The number of local sessions.
     pub local_sessions: usize,
-    /// The size of the last proposal, the smallest and the largest, bytes; `None` before the first.
-    pub proposal_bytes: Option<(usize, usize, usize)>,
+    /// The sizes of the proposals; `None` before the first.
+    pub proposal_bytes: Option<ProposalSizes>,
     /// How many SYNC requests of learners wait for a commit.
     pub pending_syncs: usize,
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::config::PeerConfig;
-use super::core::Core;
-use super::following::{Learner, Observers};
+use super::core::{Core, ServiceMode};
+use super::following::{Learner, Observers, Truncation};
 use super::leading::Leader;
 use super::leave::{HandOver, Leave, Outcome};
 use super::local_sessions::LocalSessions;
@@ -16,9 +16,9 @@ use super::write_coordinator::WriteCoordinator;
 use super::{Input, OracleAnswer, Output, RecoveredState, StateMachine};
 use crate::database::pipeline::{ClientConnection, DatabaseBuilder, SessionRequest, WriteRequest};
 use crate::database::session::Sessions;
-use crate::replication::zab::{Election, ElectionConfig};
+use crate::replication::zab::{Election, ElectionConfig, MoveRequest};
 use crate::time::{Instant, Millis, Now};
-use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::ids::{LinkId, SessionId, Zxid};
 
 /// One server: standalone, or a member of an ensemble.
 #[derive(Debug)]
@@ -27,6 +27,7 @@ pub struct QuorumPeer {
     /// `None` on a standalone server.
     pub(super) election: Option<Election>,
     pub(super) role: Role,
+    /// When a server that has to stop no longer waits for requests in flight.
     stop_by: Option<Instant>,
     pub(super) no_service: NoService,
     /// A snapshot that an operator restores. It replaces the database once nothing is in flight.
@@ -39,8 +40,12 @@ pub struct QuorumPeer {
 #[derive(Debug)]
 pub(super) enum Role {
     /// The last role has ended. Everything that it has logged has to be synced before the next role begins (ZOOKEEPER-4712).
-    /// That is not before the given time. After a handover the successor leads then without an election.
-    WindingUp { not_before: Instant, hand_over: Option<HandOver> },
+    WindingUp {
+        /// The next role does not begin before this time.
+        not_before: Instant,
+        /// The successor that the last leader has named. It leads without an election.
+        hand_over: Option<HandOver>,
+    },
     /// It looks for a leader. If that takes long, it may serve read-only clients.
     Looking { read_only_at: Option<Instant>, read_only: Option<Box<ReadOnlyService>> },
     /// It has no ensemble.
@@ -80,15 +85,15 @@ impl Role {
 }
 
 /// How long a server that has to stop waits for requests in flight.
-const FAREWELL_TIMEOUT: Millis = Millis(2000);
-const NOT_SENT: &str = "the snapshot could not be sent";
+const STOP_TIMEOUT: Millis = Millis(2000);
 
 impl QuorumPeer {
     /// A server with the state that was recovered from disk.
     #[must_use]
     pub fn new(config: PeerConfig, recovered_state: RecoveredState, now: Now) -> Self {
         let core = Core::new(config, recovered_state, now);
-        let (observer_writes, sync_limit) = (core.quorum().observer_writes, core.sync_limit());
+        let observer_writes = core.quorum().observer_writes;
+        let sync_limit = core.sync_limit();
         let election = core.config.ensemble.as_ref().map(|ensemble| {
             Election::new(core.me(), ElectionConfig { observer_writes, sync_limit, ..ensemble.election })
         });
@@ -106,7 +111,11 @@ impl QuorumPeer {
             peer.look(now);
             peer.elect(now);
         } else {
-            peer.core.provenance.forks_after = (peer.core.epochs.current > 0).then_some(peer.core.log.last);
+            // Only a member of an ensemble joins epochs.
+            let has_data_of_a_member = peer.core.epochs.current > 0;
+            if has_data_of_a_member {
+                peer.core.provenance.forks_after = Some(peer.core.log.last);
+            }
             match Standalone::begin(&mut peer.core, now) {
                 Ok(standalone) => {
                     peer.role = Role::Standalone(Box::new(standalone));
@@ -241,11 +250,10 @@ impl QuorumPeer {
                 }
             }
             Input::DiskFull(full) => self.disk_full(full)?,
-            Input::SnapshotSent(number, whole) => {
-                match (self.role.master(), self.core.end_walk(number).filter(|_| !whole)) {
-                    (LearnerMaster::Leader(leader), Some(link)) => leader.close(&mut self.core, link, NOT_SENT),
-                    (LearnerMaster::ObserverMaster(master), Some(link)) => master.close(&mut self.core, link, NOT_SENT),
-                    (_, _) => {}
+            Input::SnapshotSent { snapshot, is_complete } => {
+                let learner = self.core.end_walk(snapshot);
+                if !is_complete && let Some(link) = learner {
+                    self.close_learner(link, "the snapshot could not be sent");
                 }
             }
             Input::SnapshotWritten(number, durable) => {
@@ -313,14 +321,15 @@ impl QuorumPeer {
                     learner.leader_unreadable(link, &reason)?;
                 }
             }
-            Input::Truncated(restored) => {
-                let is_truncated = restored.map(|restored| self.core.take_truncated(now, *restored)).is_some();
-                self.truncated(now, is_truncated)?;
+            Input::Truncated(Some(reloaded)) => {
+                self.core.take_truncated(now, *reloaded);
+                self.truncated(now, Truncation::Done)?;
             }
-            Input::LogTruncated(durable) => {
-                let is_truncated = durable.map(|durable| self.core.log_truncated(now, durable)).is_some();
-                self.truncated(now, is_truncated)?;
+            Input::LogTruncated(Some(durable)) => {
+                self.core.log_truncated(now, durable);
+                self.truncated(now, Truncation::Done)?;
             }
+            Input::Truncated(None) | Input::LogTruncated(None) => self.truncated(now, Truncation::Impossible)?,
             Input::Notified(from, notification) => {
                 self.learn_members(now, from, &notification)?;
                 if let Some(election) = &mut self.election {
@@ -341,15 +350,27 @@ impl QuorumPeer {
             Input::Announce(card) => self.announce(*card),
             Input::NewSettings(new) => self.change_settings(*new),
             Input::CloseSession(session) => self.close_session(now, session)?,
-            Input::MoveLeader(wanted) => self.move_leader(now, wanted, false),
-            Input::CheckLeaderMove(wanted) => self.move_leader(now, wanted, true),
+            Input::MoveLeader(wanted) => {
+                self.move_leader(now, MoveRequest { asker: self.core.me(), wanted, is_dry_run: false })
+            }
+            Input::CheckLeaderMove(wanted) => {
+                self.move_leader(now, MoveRequest { asker: self.core.me(), wanted, is_dry_run: true })
+            }
             Input::Tick => self.tick(now)?,
             Input::Stop => {
                 self.core.stopping = true;
-                self.stop_by = Some(now.instant + FAREWELL_TIMEOUT);
+                self.stop_by = Some(now.instant + STOP_TIMEOUT);
             }
         }
         Ok(())
+    }
+
+    fn close_learner(&mut self, link: LinkId, reason: &str) {
+        match self.role.master() {
+            LearnerMaster::Leader(leader) => leader.close(&mut self.core, link, reason),
+            LearnerMaster::ObserverMaster(master) => master.close(&mut self.core, link, reason),
+            LearnerMaster::Nobody => {}
+        }
     }
 
     fn connect(&mut self, now: Now, connection: &Arc<ClientConnection>, request: &SessionRequest) -> Outcome {
@@ -357,20 +378,20 @@ impl QuorumPeer {
         // Apache closes the session's connection first (CL-10), which would let any client disconnect any other.
         let has_secret = core.database.read().auth().has_session_secret();
         if has_secret && request.session != SessionId::NONE && !core.has_password(request) {
-            self.core.outbox.wake.extend(connection.refuse(request.read_only.map(|_| false)));
+            self.core.outbox.refuse_client(connection, ServiceMode::ReadWrite.flag_for(request));
             return Ok(());
         }
         connection.set_accepts_read_only(request.read_only == Some(true));
         if request.session != SessionId::NONE && self.election.is_some() {
             connection.require_claim();
         }
-        core.cut_held(request.session);
+        core.abort_held(request.session);
         match &mut self.role {
             Role::Standalone(standalone) => standalone.coordinator.connect(core, now, connection, request)?,
             Role::Leading(leader) => leader.connect(core, now, connection, request)?,
             Role::Following(learner) => learner.connect(core, now, connection, request),
             Role::Looking { read_only: Some(read_only), .. } => read_only.connect(core, now, connection, request),
-            Role::WindingUp { .. } | Role::Looking { .. } => self.core.outbox.wake.extend(connection.lock().cut()),
+            Role::WindingUp { .. } | Role::Looking { .. } => self.core.outbox.abort_client(connection),
         }
         Ok(())
     }
@@ -389,25 +410,28 @@ impl QuorumPeer {
                 Ok(())
             }
             Role::WindingUp { .. } | Role::Looking { .. } => {
-                requests.iter().for_each(|request| self.core.outbox.drop_request(&request.connection));
+                self.core.outbox.drop_requests(&requests);
                 Ok(())
             }
         }
     }
 
-    fn truncated(&mut self, now: Now, is_truncated: bool) -> Outcome {
+    fn truncated(&mut self, now: Now, truncation: Truncation) -> Outcome {
         self.core.disk_work_done();
         let Role::Following(learner) = &mut self.role else { return Ok(()) };
-        learner.truncated(&mut self.core, now, is_truncated)
+        learner.truncated(&mut self.core, now, truncation)
     }
 
     /// Whether this server has to notice its own pauses: it expires sessions, or judges the silence of other servers.
     fn watches_time(&self) -> bool {
         let has_sessions = |sessions: Option<&Sessions>| sessions.is_some_and(|sessions| !sessions.is_empty());
-        self.core.role_status.epoch > 0
-            || matches!(self.role, Role::Following(_))
-            || has_sessions(self.sessions()) && !self.core.disk_full
-            || has_sessions(self.local_sessions().map(LocalSessions::sessions))
+        let judges_silence = self.core.role_status.epoch > 0 || matches!(self.role, Role::Following(_));
+        if judges_silence {
+            return true;
+        }
+        // The expiry of a global session is a txn, which a full disk cannot take.
+        let expires_global_sessions = has_sessions(self.sessions()) && !self.core.disk_full;
+        expires_global_sessions || has_sessions(self.local_sessions().map(LocalSessions::sessions))
     }
 
     /// A client's connection is gone. On a leader, a global session keeps it as its owner until the client has connected again. So
@@ -415,14 +439,17 @@ impl QuorumPeer {
     fn disconnected(&mut self, connection: &Arc<ClientConnection>) {
         let session = connection.lock().session();
         let local = match &mut self.role {
-            Role::Following(learner) => learner.clients_mut().and_then(|clients| {
+            Role::Following(learner) => {
+                let Some(clients) = learner.clients_mut() else { return };
                 clients.disconnected(session, connection.id);
                 clients.local.as_mut()
-            }),
+            }
             Role::Looking { read_only, .. } => read_only.as_mut().map(|read_only| &mut read_only.local),
             role => role.coordinator_mut().and_then(|coordinator| coordinator.local.as_mut()),
         };
-        local.into_iter().for_each(|local| local.disconnected(session, connection.id));
+        if let Some(local) = local {
+            local.disconnected(session, connection.id);
+        }
     }
 
     /// A standalone server waits for space on its disk. A member of an ensemble ends its role: it cannot log, so it cannot
@@ -437,10 +464,11 @@ impl QuorumPeer {
     }
 
     fn oracle_answered(&mut self, now: Now, answer: OracleAnswer) -> Outcome {
-        match (self.core.note_oracle(now, answer), &mut self.role) {
-            (true, Role::Leading(leader)) => leader.oracle_changed(&mut self.core, now),
-            (_, _) => Ok(()),
+        let has_changed_quorums = self.core.note_oracle(now, answer);
+        if has_changed_quorums && let Role::Leading(leader) = &mut self.role {
+            return leader.oracle_changed(&mut self.core, now);
         }
+        Ok(())
     }
 
     fn tick(&mut self, now: Now) -> Outcome {
@@ -461,6 +489,13 @@ impl QuorumPeer {
             }
             Role::WindingUp { .. } => Ok(()),
         }
+    }
+
+    /// Lets the role handle an input. An error ends the role.
+    fn handle_in_role(&mut self, now: Now, input: Input) -> Outcome {
+        self.dispatch(now, input)?;
+        self.check_support(now)?;
+        self.resume_as_leader(now)
     }
 
     /// Does what is due after every input.
@@ -500,18 +535,16 @@ impl QuorumPeer {
 
 impl StateMachine for QuorumPeer {
     fn handle(&mut self, now: Now, input: Input) {
-        let gap_max = self.watches_time().then(|| self.core.input_gap_max());
+        let gap_max = if self.watches_time() { Some(self.core.input_gap_max()) } else { None };
         if self.core.pauses.note_input(now, gap_max) {
             self.core.restart_timeline(self.core.role_status.is_writable());
         }
-        if self.core.members.oracle_answer.is_some_and(|answer| answer.has_expired(now))
-            && !matches!(input, Input::Oracle(_))
-        {
+        // No input may be handled under an answer of the oracle that has expired.
+        let has_oracle_expired = self.core.members.oracle_answer.is_some_and(|answer| answer.has_expired(now));
+        if has_oracle_expired && !matches!(input, Input::Oracle(_)) {
             self.handle(now, Input::Oracle(OracleAnswer::No));
         }
-        if let Err(leave) =
-            self.dispatch(now, input).and_then(|()| self.check_support(now)).and_then(|()| self.resume_as_leader(now))
-        {
+        if let Err(leave) = self.handle_in_role(now, input) {
             if self.election.is_some() || self.to_restore.is_some() {
                 self.wind_up(now, leave);
             } else {
@@ -535,13 +568,19 @@ impl StateMachine for QuorumPeer {
             Role::Standalone(standalone) => standalone.coordinator.next_deadline(&self.core),
             Role::Leading(leader) => Some(leader.next_deadline(&self.core)),
             Role::Following(learner) => learner.next_deadline(&self.core),
-            Role::WindingUp { not_before, .. } => {
-                Some(*not_before).filter(|_| self.election.is_some() && self.core.is_settled())
+            Role::WindingUp { not_before, .. } if self.election.is_some() && self.core.is_settled() => {
+                Some(*not_before)
             }
+            Role::WindingUp { .. } => None,
             Role::Looking { read_only_at, read_only: None } => *read_only_at,
             Role::Looking { read_only: Some(read_only), .. } => read_only.local.next_deadline(&self.core),
         };
-        let pulse = self.watches_time().then(|| self.core.pauses.last_input_at() + self.core.input_gap_max() / 2);
+        // Regular ticks let a longer gap between two inputs show that the process stood still.
+        let pulse = if self.watches_time() {
+            Some(self.core.pauses.last_input_at() + self.core.input_gap_max() / 2)
+        } else {
+            None
+        };
         let held = self.core.clients.held.next_deadline();
         let snapshot = self.core.snapshots.next_deadline();
         [election, role, pulse, held, snapshot, self.stop_by, self.no_service.next_deadline()]

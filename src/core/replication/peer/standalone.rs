@@ -29,7 +29,8 @@ impl Standalone {
     }
 
     pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) -> Outcome {
-        self.coordinator.writes(core, now, requests, (&BTreeSet::new(), 0))
+        // There are no followers, and a sync needs no round of confirmation.
+        self.coordinator.writes(core, now, requests, &BTreeSet::new(), 0)
     }
 
     /// Applies what is committed, and sends the responses to clients.

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use super::core::Core;
 use super::learner_handler::{LearnerHandler, LearnerHandlers};
 use crate::backoff::Backoff;
-use crate::replication::zab::Ensemble;
+use crate::replication::zab::{Ensemble, Rank};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::Sid;
 
@@ -32,6 +32,13 @@ pub(super) fn recent_attempts(core: &Core, now: Now, sid: Sid) -> Backoff {
     let mut attempts = core.attempts.get(&sid).copied().unwrap_or_default();
     attempts.forget_after(4 * WAIT_FACTOR_MAX * core.sync_limit(), now.instant);
     attempts
+}
+
+/// Whether the leader counts itself towards a quorum.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OwnVote {
+    Included,
+    Excluded,
 }
 
 /// The server that can take over.
@@ -62,7 +69,7 @@ impl<'a> Succession<'a> {
         self.learners.values().filter(is_told)
     }
 
-    /// Those of them that may lead.
+    /// The followers that would follow HANDOVER and may lead.
     fn candidates(self) -> impl Iterator<Item = (Sid, &'a LearnerHandler)> {
         let followers = self.told().filter_map(|learner| Some((learner.follower()?, learner)));
         followers.filter(move |(sid, _)| self.core.members().may_lead(*sid))
@@ -72,8 +79,9 @@ impl<'a> Succession<'a> {
         learner.acked >= self.core.log.last
     }
 
-    /// Whether the told learners for which `counts` is true are a quorum, with this server or without it.
-    fn is_quorum(self, with_me: bool, counts: impl Fn(&LearnerHandler) -> bool) -> bool {
+    /// Whether the learners that would follow HANDOVER, and for which `counts` is true, are a quorum.
+    fn is_quorum(self, own_vote: OwnVote, counts: impl Fn(&LearnerHandler) -> bool) -> bool {
+        let with_me = own_vote == OwnVote::Included;
         let is_in = |sid| self.told().any(|learner| learner.sid == Some(sid) && counts(learner));
         self.core.members().is_quorum(|sid| if sid == self.core.me() { with_me } else { is_in(sid) })
     }
@@ -88,14 +96,18 @@ impl<'a> Succession<'a> {
             self.told().filter_map(|learner| learner.sid).filter(|at| core.members.is_removed_at(*at, sid)).count()
         };
         self.candidates().filter(|(sid, learner)| is_eligible(*sid, learner)).max_by_key(|&(sid, learner)| {
-            let (is_available, priority) = core.rank(sid);
+            let Rank { is_available, priority } = core.rank(sid);
+            // The criteria, the most important first.
             (keeps_up(learner, core, now), is_available, Reverse(removals(sid)), priority, sid)
         })
     }
 
     /// The successor of a leader that stops. The others must be a quorum without it.
     pub(super) fn for_stop(self) -> Successor {
-        match self.best(|_, _| true).filter(|_| self.is_quorum(false, |_| true)) {
+        if !self.is_quorum(OwnVote::Excluded, |_| true) {
+            return Successor::Nobody;
+        }
+        match self.best(|_, _| true) {
             Some((sid, learner)) if self.has_all(learner) => Successor::Ready(sid),
             Some(_) => Successor::NotYet,
             None => Successor::Nobody,
@@ -106,8 +118,9 @@ impl<'a> Succession<'a> {
     /// which began with the pause: without writes, nothing else shows that they still run.
     pub(super) fn for_move(self, successor: Sid, round: u64) -> Successor {
         let is_ready = |learner: &LearnerHandler| self.has_all(learner) && learner.answered_round >= round;
+        let own_vote = if self.core.is_log_synced() { OwnVote::Included } else { OwnVote::Excluded };
         match self.candidates().find(|(sid, _)| *sid == successor) {
-            Some((_, learner)) if is_ready(learner) && self.is_quorum(self.core.is_log_synced(), is_ready) => {
+            Some((_, learner)) if is_ready(learner) && self.is_quorum(own_vote, is_ready) => {
                 Successor::Ready(successor)
             }
             Some(_) => Successor::NotYet,
@@ -134,7 +147,7 @@ impl<'a> Succession<'a> {
             }
             Some(_) if core.is_draining(sid) => "is draining",
             Some(learner) if !keeps_up(learner, core, now) => "is behind: it is slow to acknowledge writes",
-            Some(_) if !self.is_quorum(true, |learner| keeps_up(learner, core, now)) => {
+            Some(_) if !self.is_quorum(OwnVote::Included, |learner| keeps_up(learner, core, now)) => {
                 "would not get a quorum at once: too few voters run zkd and keep up with the leader"
             }
             Some(_) => return None,
@@ -150,15 +163,15 @@ impl<'a> Succession<'a> {
         if let Some(obstacle) = self.obstacle(successor) {
             return Err(obstacle);
         }
-        // H5
+        // H5: a server with a higher rank would take the leadership back at once.
         let rivals = self.candidates().map(|(sid, _)| sid).filter(|sid| self.obstacle(*sid).is_none());
         match rivals.chain([core.me()]).max_by_key(|sid| core.rank(*sid)) {
             Some(rival) if core.rank(rival) > core.rank(successor) => Err(format!(
                 "server {} has leaderPriority {}, so server {rival} with leaderPriority {} would take the leadership from \
                  it; drain server {rival}, or change the priorities",
                 successor.0,
-                core.rank(successor).1,
-                core.rank(rival).1,
+                core.rank(successor).priority,
+                core.rank(rival).priority,
                 rival = rival.0,
             )),
             Some(_) | None => Ok(successor),
@@ -181,7 +194,8 @@ impl<'a> Succession<'a> {
         let Self { core, now, .. } = self;
         let is_due = |sid, learner: &LearnerHandler| {
             let attempts = recent_attempts(core, now, sid);
-            let (factor, attempted_at) = (attempts.factor(WAIT_FACTOR_MAX), attempts.last_failure());
+            let factor = attempts.factor(WAIT_FACTOR_MAX);
+            let attempted_at = attempts.last_failure();
             if core.is_draining(core.me()) {
                 return attempted_at.is_none_or(|at| now.instant >= at + factor * core.config.settings.tick());
             }

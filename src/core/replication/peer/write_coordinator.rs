@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::Output;
-use super::core::{Core, HeldSession, is_claim};
+use super::core::{Core, HeldSession, ServiceMode, is_claim};
 use super::leave::{Leave, Outcome};
 use super::local_sessions::LocalSessions;
 use crate::database::pipeline::{
@@ -28,11 +28,19 @@ pub(super) struct WriteCoordinator {
     prepare: TxnPreparer,
     pub(super) sessions: Sessions,
     pub(super) local: Option<LocalSessions>,
-    /// Only with local sessions.
+    /// The global sessions that have ended recently, so that their late requests are not taken for those of local sessions.
+    /// It stays empty without local sessions.
     ended: EndedSessions,
     reaper: Reaper,
     /// The txns in flight that end sessions without a request of their clients.
     pub(super) expiring: BTreeMap<SessionId, Zxid>,
+}
+
+/// What a client asks for: the type of its request, and the encoded rest.
+#[derive(Clone, Copy)]
+struct Operation<'a> {
+    op: OpCode,
+    body: &'a [u8],
 }
 
 fn apply_limits(core: &Core, prepare: &mut TxnPreparer, tree: &Tree) {
@@ -80,8 +88,9 @@ impl WriteCoordinator {
         }
         for session in applied.ended {
             self.expiring.remove(&session);
-            let connection = self.sessions.remove(session).and_then(|session| session.connection());
-            core.close_connection(connection);
+            if let Some(connection) = self.sessions.remove(session).and_then(|session| session.connection()) {
+                core.close_connection(connection);
+            }
             if self.local.is_some() {
                 // A learner that is further behind than this has been disconnected.
                 self.ended.insert(now, session, core.init_limit() + 2 * core.sync_limit());
@@ -112,12 +121,13 @@ impl WriteCoordinator {
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
     ) -> Outcome {
-        if core.stopping || core.disk_full && request.session == SessionId::NONE {
-            core.outbox.wake.extend(connection.lock().cut());
+        let needs_disk = request.session == SessionId::NONE;
+        if core.stopping || (needs_disk && core.disk_full) {
+            core.outbox.abort_client(connection);
             return Ok(());
         }
         let timeout = core.config.session_timeouts().negotiate(request.timeout_ms);
-        let read_only = request.read_only.map(|_| false);
+        let read_only = ServiceMode::ReadWrite.flag_for(request);
         if request.session == SessionId::NONE {
             if let Some(local) = &mut self.local {
                 local.create(core, now, connection, request);
@@ -125,7 +135,9 @@ impl WriteCoordinator {
             }
             return self.create_session(core, now, connection, timeout, read_only);
         }
-        if self.local.as_mut().is_some_and(|local| local.reattach(core, now, connection, request)) {
+        if let Some(local) = &mut self.local
+            && local.reattach(core, now, connection, request)
+        {
             return Ok(());
         }
         let session = request.session;
@@ -133,9 +145,11 @@ impl WriteCoordinator {
         // The old connection is closed before the password is checked (CL-10).
         let old = self.sessions.get(session).and_then(Session::connection);
         core.clients.warn_of_takeover(session, old, connection);
-        core.cut_connection(old);
+        if let Some(old) = old {
+            core.abort_connection(old);
+        }
         if !self.is_alive(session) || !core.has_password(request) {
-            core.outbox.wake.extend(connection.refuse(read_only));
+            core.outbox.refuse_client(connection, read_only);
             return Ok(());
         }
         let tracked = match core.config.ensemble {
@@ -145,12 +159,12 @@ impl WriteCoordinator {
         tracked.owner = Some(SessionOwner::Connection(connection.id));
         // This server may have been deposed since its last confirmation.
         let leased_from = earliest(now.instant, core.database.read().confirmed_at());
-        core.grant_lease((session, timeout), &tracked.heartbeat, leased_from);
+        core.grant_lease(session, timeout, &tracked.heartbeat, leased_from);
         let needs_claim = connection.take_claim();
         if needs_claim {
             connection.await_claim();
         }
-        core.open_connection(connection, (session, timeout), Arc::clone(&tracked.heartbeat), read_only);
+        core.open_connection(connection, session, timeout, Arc::clone(&tracked.heartbeat), read_only);
         core.clients.connections.insert(Arc::clone(connection));
         if needs_claim {
             self.awaited_claim(core, now, session, Origin::Claim(Arc::clone(connection)))?;
@@ -173,8 +187,8 @@ impl WriteCoordinator {
         heartbeat.grant_lease(now.instant, timeout);
         core.clients.connections.insert(Arc::clone(connection));
         let prepared = self.prepare.create_session(now, core.database.read().tree(), session, timeout);
-        let (connection, asked_at) = (Arc::clone(connection), now.instant);
-        let origin = Origin::Connect { connection, session, timeout, heartbeat, read_only, asked_at };
+        let connection = Arc::clone(connection);
+        let origin = Origin::Connect { connection, session, timeout, heartbeat, read_only, asked_at: now.instant };
         propose(core, prepared, origin)
     }
 
@@ -183,7 +197,8 @@ impl WriteCoordinator {
         for HeldSession { session, connection, timeout, logged_timeout, heartbeat } in core.held_sessions() {
             heartbeat.touch(now.instant);
             let tracked = self.sessions.track(now, session, timeout.max(logged_timeout));
-            (tracked.owner, tracked.heartbeat) = (Some(SessionOwner::Kept(connection)), heartbeat);
+            tracked.owner = Some(SessionOwner::Kept(connection));
+            tracked.heartbeat = heartbeat;
         }
     }
 
@@ -221,13 +236,19 @@ impl WriteCoordinator {
         session: SessionId,
         connection: &Arc<ClientConnection>,
     ) -> Outcome {
-        if !connection.take_claim()
-            || !self.sessions.get_mut(session).is_some_and(|tracked| tracked.accept_from(connection.id))
-        {
+        if !connection.take_claim() {
             return Ok(());
         }
-        self.claim(core, now, tree, session, Origin::Claim(Arc::clone(connection)))
-            .inspect_err(|_| connection.require_claim())
+        let Some(tracked) = self.sessions.get_mut(session) else { return Ok(()) };
+        if !tracked.accept_from(connection.id) {
+            return Ok(());
+        }
+        let outcome = self.claim(core, now, tree, session, Origin::Claim(Arc::clone(connection)));
+        if outcome.is_err() {
+            // The epoch is full, so the claim has to be made under the next leader.
+            connection.require_claim();
+        }
+        outcome
     }
 
     /// Writes of this server's clients. `followers` have the leader's history, which matters for a reconfiguration. Syncs wait
@@ -237,7 +258,8 @@ impl WriteCoordinator {
         core: &mut Core,
         now: Now,
         requests: Vec<WriteRequest>,
-        (followers, round): (&BTreeSet<Sid>, u64),
+        followers: &BTreeSet<Sid>,
+        round: u64,
     ) -> Outcome {
         core.config.metrics.sample(BasicSummary::prep_processor_queue_size, requests.len() as u64);
         let database = Arc::clone(&core.database);
@@ -284,21 +306,23 @@ impl WriteCoordinator {
         request: &WriteRequest,
         followers: &BTreeSet<Sid>,
     ) -> Option<Prepared> {
-        let WriteRequest { connection, session, xid, op, body, identities, .. } = request;
-        let (session, op) = (*session, *op);
+        let WriteRequest { session, xid, op, ref connection, ref body, ref identities, .. } = *request;
         if core.disk_full {
             // A write that cannot be logged gets no zxid and no txn.
             return Some(Prepared::Refused(ErrorCode::SYSTEM_ERROR));
         }
-        let requester = Requester { session, cxid: *xid, identities, is_local: false };
+        let requester = Requester { session, cxid: xid, identities, is_local: false };
         if self.is_local_here(session, connection.id) {
             if op == OpCode::CLOSE_SESSION {
-                self.local.as_mut().map(|local| local.remove(session));
+                if let Some(local) = &mut self.local {
+                    local.remove(session);
+                }
+                // The end of a local session needs no txn, so it is answered like a refusal.
                 return Some(Prepared::Refused(ErrorCode::OK));
             }
             if !core.quorum().local_sessions_upgrade || !makes_ephemeral(op, body) {
                 let requester = Requester { is_local: true, ..requester };
-                return Some(self.prepare(core, now, tree, requester, (op, body), followers));
+                return Some(self.prepare(core, now, tree, requester, Operation { op, body }, followers));
             }
             if self.upgrade(core, now, tree, session).is_err() {
                 return Some(Prepared::EpochFull);
@@ -310,9 +334,9 @@ impl WriteCoordinator {
                     return None;
                 }
                 tracked.closing = op == OpCode::CLOSE_SESSION;
-                Some(self.prepare(core, now, tree, requester, (op, body), followers))
+                Some(self.prepare(core, now, tree, requester, Operation { op, body }, followers))
             }
-            Some(_) | None => Some(self.prepare.refuse(now, tree, session, *xid, error_without_session(core, op))),
+            Some(_) | None => Some(self.prepare.refuse(now, tree, session, xid, error_without_session(core, op))),
         }
     }
 
@@ -329,7 +353,8 @@ impl WriteCoordinator {
     fn upgrade(&mut self, core: &mut Core, now: Now, tree: &Tree, session: SessionId) -> Outcome {
         let Some(local) = self.local.as_mut().and_then(|local| local.remove(session)) else { return Ok(()) };
         let tracked = self.sessions.track(now, session, local.timeout);
-        (tracked.owner, tracked.heartbeat) = (local.owner, local.heartbeat);
+        tracked.owner = local.owner;
+        tracked.heartbeat = local.heartbeat;
         tracked.heartbeat.grant_lease(now.instant, local.timeout);
         let prepared = self.prepare.create_session(now, tree, session, local.timeout);
         propose(core, prepared, Origin::NoClientRecorded)
@@ -340,57 +365,29 @@ impl WriteCoordinator {
         &mut self,
         core: &mut Core,
         now: Now,
-        (here, request): (SessionOwner, &LearnerRequest),
+        here: SessionOwner,
+        request: &LearnerRequest,
         followers: &BTreeSet<Sid>,
     ) -> Outcome {
-        let LearnerRequest { session, cxid, op, body, identities } = request;
-        let (session, cxid, op) = (*session, *cxid, *op);
+        let LearnerRequest { session, cxid, op, .. } = *request;
         let database = Arc::clone(&core.database);
         let database = database.read();
         let tree = database.tree();
-        // Apache servers and earlier releases send no claims.
-        let owned = self.sessions.get_mut(session).filter(|tracked| tracked.owner == Some(here));
-        if owned.is_some_and(|tracked| std::mem::take(&mut tracked.needs_claim)) && !is_claim(request) {
-            self.claim(core, now, tree, session, Origin::NoClientRecorded)?;
+        if let Some(tracked) = self.sessions.get_mut(session)
+            && tracked.owner == Some(here)
+            && tracked.needs_claim
+        {
+            tracked.needs_claim = false;
+            // Apache servers and earlier releases send no claims, so the leader makes one for them.
+            if !is_claim(request) {
+                self.claim(core, now, tree, session, Origin::NoClientRecorded)?;
+            }
         }
         if op == OpCode::SYNC {
             return Ok(());
         }
-        let identities = identities.as_deref().unwrap_or_default();
-        let requester = Requester { session, cxid, identities, is_local: false };
-        // With local sessions, only the server that has created a session may know it.
-        let maybe_local = self.local.is_some() && !session.is_from(core.me()) && !self.ended.contains(session);
-        let prepared = if op == OpCode::CREATE_SESSION {
-            let timeout = SessionTimeout(int(body).map_or(0, |(_, timeout_ms)| timeout_ms));
-            self.sessions.track(now, session, timeout).owner = Some(here);
-            self.prepare.create_session(now, tree, session, timeout)
-        } else {
-            match self.sessions.get_mut(session) {
-                _ if op == OpCode::ERROR => self.prepare.refuse(now, tree, session, cxid, ErrorCode::SESSION_MOVED),
-                _ if op.kind() != OpKind::Write => {
-                    self.prepare.refuse(now, tree, session, cxid, ErrorCode::UNIMPLEMENTED)
-                }
-                Some(tracked) if !tracked.closing => {
-                    if let Some(SessionOwner::Kept(connection)) = tracked.owner {
-                        core.cut_connection(Some(connection));
-                        tracked.owner = None;
-                    }
-                    // A client may end its session at any server where it was (client-protocol.md 3.4).
-                    if *tracked.owner.get_or_insert(here) == here || op == OpCode::CLOSE_SESSION {
-                        tracked.closing = op == OpCode::CLOSE_SESSION;
-                        self.prepare(core, now, tree, requester, (op, body), followers)
-                    } else {
-                        self.prepare.refuse(now, tree, session, cxid, ErrorCode::SESSION_MOVED)
-                    }
-                }
-                None if maybe_local => {
-                    self.prepare(core, now, tree, Requester { is_local: true, ..requester }, (op, body), followers)
-                }
-                Some(_) | None => self.prepare.refuse(now, tree, session, cxid, error_without_session(core, op)),
-            }
-        };
         // Each forwarded request comes back as exactly one txn (zab.md 7).
-        let prepared = match prepared {
+        let prepared = match self.prepare_forwarded(core, now, tree, here, request, followers) {
             Prepared::Refused(error) => self.prepare.refuse(now, tree, session, cxid, error),
             prepared => prepared,
         };
@@ -399,20 +396,73 @@ impl WriteCoordinator {
         if is_claim(request) && request.is_awaited_claim() {
             core.log.in_flight.note_claim(previous, core.log.last);
         }
-        if (op, cxid) == (OpCode::CLOSE_SESSION, 0) && self.sessions.get(session).is_some() {
-            // An operator has closed the session. Its client must not hear of that before it is committed.
+        let is_closed_by_operator = op == OpCode::CLOSE_SESSION && cxid == 0;
+        if is_closed_by_operator && self.sessions.get(session).is_some() {
+            // Its client must not hear of that before it is committed.
             self.expiring.insert(session, core.log.last);
         }
         Ok(())
     }
 
+    /// Checks the session of a write that the learner `here` has forwarded, and makes its txn.
+    fn prepare_forwarded(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        tree: &Tree,
+        here: SessionOwner,
+        request: &LearnerRequest,
+        followers: &BTreeSet<Sid>,
+    ) -> Prepared {
+        let LearnerRequest { session, cxid, op, ref body, ref identities } = *request;
+        if op == OpCode::CREATE_SESSION {
+            let timeout = SessionTimeout(int(body).map_or(0, |(_, timeout_ms)| timeout_ms));
+            self.sessions.track(now, session, timeout).owner = Some(here);
+            return self.prepare.create_session(now, tree, session, timeout);
+        }
+        if op == OpCode::ERROR {
+            // An observer master has noticed that the session has moved.
+            return self.prepare.refuse(now, tree, session, cxid, ErrorCode::SESSION_MOVED);
+        }
+        if op.kind() != OpKind::Write {
+            return self.prepare.refuse(now, tree, session, cxid, ErrorCode::UNIMPLEMENTED);
+        }
+        let identities = identities.as_deref().unwrap_or_default();
+        let requester = Requester { session, cxid, identities, is_local: false };
+        let operation = Operation { op, body };
+        // With local sessions, only the server that has created a session may know it.
+        let maybe_local = self.local.is_some() && !session.is_from(core.me()) && !self.ended.contains(session);
+        match self.sessions.get_mut(session) {
+            Some(tracked) if !tracked.closing => {
+                if let Some(SessionOwner::Kept(connection)) = tracked.owner {
+                    // The client has moved to the learner while its connection here was held.
+                    core.abort_connection(connection);
+                    tracked.owner = None;
+                }
+                // A client may end its session at any server where it was (client-protocol.md 3.4).
+                if *tracked.owner.get_or_insert(here) == here || op == OpCode::CLOSE_SESSION {
+                    tracked.closing = op == OpCode::CLOSE_SESSION;
+                    self.prepare(core, now, tree, requester, operation, followers)
+                } else {
+                    self.prepare.refuse(now, tree, session, cxid, ErrorCode::SESSION_MOVED)
+                }
+            }
+            None if maybe_local => {
+                let requester = Requester { is_local: true, ..requester };
+                self.prepare(core, now, tree, requester, operation, followers)
+            }
+            Some(_) | None => self.prepare.refuse(now, tree, session, cxid, error_without_session(core, op)),
+        }
+    }
+
+    /// Makes the txn of a write whose session may write.
     fn prepare(
         &mut self,
         core: &Core,
         now: Now,
         tree: &Tree,
         requester: Requester<'_>,
-        (op, body): (OpCode, &[u8]),
+        Operation { op, body }: Operation<'_>,
         followers: &BTreeSet<Sid>,
     ) -> Prepared {
         if op == OpCode::CLOSE_SESSION {
@@ -449,14 +499,18 @@ impl WriteCoordinator {
         core: &mut Core,
         now: Now,
         owner: SessionOwner,
-        (session, timeout): (SessionId, SessionTimeout),
+        session: SessionId,
+        timeout: SessionTimeout,
     ) -> bool {
         if !self.is_alive(session) {
             return false;
         }
         let tracked = self.sessions.extend(now, session, timeout);
-        core.cut_connection(tracked.connection());
-        (tracked.owner, tracked.needs_claim) = (Some(owner), true);
+        if let Some(connection) = tracked.connection() {
+            core.abort_connection(connection);
+        }
+        tracked.owner = Some(owner);
+        tracked.needs_claim = true;
         true
     }
 
@@ -475,7 +529,7 @@ impl WriteCoordinator {
         apply_limits(core, &mut self.prepare, core.database.read().tree());
     }
 
-    /// A session that is due lives on while `may_expire` is false for it.
+    /// Expires sessions, containers and znodes with a TTL. A session that is due lives on while `may_expire` is false for it.
     pub(super) fn tick(&mut self, core: &mut Core, now: Now, may_expire: impl Fn(&Session) -> bool) -> Outcome {
         if core.disk_full || core.stopping {
             return Ok(());
@@ -502,10 +556,18 @@ impl WriteCoordinator {
 
     /// An operator closes a session. To its client it has expired.
     pub(super) fn close_session(&mut self, core: &mut Core, now: Now, session: SessionId) -> Outcome {
-        if core.disk_full || core.stopping || self.local.as_mut().is_some_and(|local| local.close(core, session)) {
+        if core.disk_full || core.stopping {
             return Ok(());
         }
-        let Some(tracked) = self.sessions.get_mut(session).filter(|tracked| !tracked.closing) else { return Ok(()) };
+        if let Some(local) = &mut self.local
+            && local.close(core, session)
+        {
+            return Ok(());
+        }
+        let Some(tracked) = self.sessions.get_mut(session) else { return Ok(()) };
+        if tracked.closing {
+            return Ok(());
+        }
         tracked.closing = true;
         self.end_session(core, now, session)
     }
@@ -514,7 +576,7 @@ impl WriteCoordinator {
     fn end_session(&mut self, core: &mut Core, now: Now, session: SessionId) -> Outcome {
         let connection = self.sessions.get(session).and_then(Session::connection);
         if let Some(connection) = connection.and_then(|connection| core.clients.connections.get(connection)) {
-            core.outbox.wake.extend(connection.lock().cut());
+            core.outbox.abort_client(connection);
         }
         core.config.metrics.session_ends.fetch_add(1, Relaxed);
         let prepared = self.prepare.close_session(now, core.database.read().tree(), session, 0);
@@ -536,9 +598,9 @@ impl WriteCoordinator {
         }
         let local = self.local.as_ref().and_then(|local| local.next_deadline(core));
         let global = self.sessions.next_deadline().map(|at| at.max(core.pauses.expires_from()));
-        let bulk_due = earliest(self.reaper.due(), global);
-        let bulk = self.prepare.pace.earliest(bulk_due);
-        bulk.into_iter().chain(local).min()
+        // The txns that no client has asked for are paced.
+        let paced = self.prepare.pace.earliest(earliest(self.reaper.due(), global));
+        [paced, local].into_iter().flatten().min()
     }
 }
 

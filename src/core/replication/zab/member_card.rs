@@ -24,11 +24,20 @@ pub struct MemberCard {
     pub draining: bool,
 }
 
+/// How much a member is preferred as the leader. The order of the fields makes a draining member rank below any other.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Rank {
+    /// False while the member is draining.
+    pub is_available: bool,
+    /// `leaderPriority`.
+    pub priority: u32,
+}
+
 impl MemberCard {
-    /// How much the member is preferred as the leader: a draining one less than any other.
+    /// How much the member is preferred as the leader.
     #[must_use]
-    pub const fn rank(&self) -> (bool, u32) {
-        (!self.draining, self.leader_priority)
+    pub const fn rank(&self) -> Rank {
+        Rank { is_available: !self.draining, priority: self.leader_priority }
     }
 
     fn encode(&self, sid: Sid) -> Vec<u8> {

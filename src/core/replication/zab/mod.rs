@@ -31,7 +31,7 @@ pub use ensemble::{Ensemble, EnsembleError};
 pub use ensemble_record::EnsembleRecord;
 pub use epoch_history::{EnsembleId, EpochHistory, EpochStart};
 pub use history::{History, LoggedTxn, SyncPlan, plan_sync};
-pub use member_card::MemberCard;
+pub use member_card::{MemberCard, Rank};
 pub use membership::Membership;
 pub use move_message::{MoveMessage, MoveRequest};
 pub use notification::{

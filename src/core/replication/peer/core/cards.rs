@@ -4,7 +4,7 @@
 //! outlasts a change of leader, and a rolling restart of the others.
 
 use super::Core;
-use crate::replication::zab::{MemberCard, Packet};
+use crate::replication::zab::{MemberCard, Packet, Rank};
 use crate::wire::ids::Sid;
 
 impl Core {
@@ -14,7 +14,7 @@ impl Core {
     }
 
     /// How much a server is preferred as the leader. One without a card has the default settings.
-    pub(crate) fn rank(&self, sid: Sid) -> (bool, u32) {
+    pub(crate) fn rank(&self, sid: Sid) -> Rank {
         self.card(sid).map_or_else(|| MemberCard::default().rank(), MemberCard::rank)
     }
 
@@ -49,7 +49,11 @@ impl Core {
     pub(crate) fn learn_cards(&mut self, cards: &[(Sid, MemberCard)], newer: usize) -> bool {
         let mut is_news = false;
         for (at, (sid, card)) in cards.iter().enumerate() {
-            if *sid != self.me() && self.card(*sid).is_none_or(|known| at < newer && known != card) {
+            let takes_it = match self.card(*sid) {
+                Some(known) => at < newer && known != card,
+                None => true,
+            };
+            if takes_it && *sid != self.me() {
                 self.cards.insert(*sid, card.clone());
                 is_news = true;
             }

@@ -25,6 +25,20 @@ pub(crate) fn is_claim(request: &LearnerRequest) -> bool {
     request.op == OpCode::DELETE && CLAIM_CXIDS.contains(&request.cxid)
 }
 
+/// Whether a server takes writes, as it tells a client that connects.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ServiceMode {
+    ReadWrite,
+    ReadOnly,
+}
+
+impl ServiceMode {
+    /// The field `readOnly` of the connect response. The response has that field only if the request has it.
+    pub(crate) fn flag_for(self, request: &SessionRequest) -> Option<bool> {
+        if request.read_only.is_some() { Some(self == Self::ReadOnly) } else { None }
+    }
+}
+
 /// The clients that are connected to this server.
 #[derive(Debug)]
 pub(crate) struct ConnectedClients {
@@ -47,8 +61,9 @@ impl ConnectedClients {
 
     /// Warns if a client at another address takes over a session, whose old connection is closed then.
     pub(crate) fn warn_of_takeover(&self, session: SessionId, old: Option<ConnectionId>, client: &ClientConnection) {
-        let old = old.and_then(|old| self.connections.get(old)).map(|connection| connection.address());
-        if let Some(old) = old.filter(|old| old.ip() != client.address().ip()) {
+        let Some(old) = old.and_then(|old| self.connections.get(old)) else { return };
+        let old = old.address();
+        if old.ip() != client.address().ip() {
             warn!(%session, %old, new = %client.address(), "a client has resumed this session from another address; closing its old connection");
         }
     }
@@ -56,16 +71,16 @@ impl ConnectedClients {
 
 impl Core {
     /// Closes a client's connection after everything that was sent on it.
-    pub(crate) fn close_connection(&mut self, connection: Option<ConnectionId>) {
-        if let Some(connection) = connection.and_then(|connection| self.clients.connections.remove(connection)) {
+    pub(crate) fn close_connection(&mut self, connection: ConnectionId) {
+        if let Some(connection) = self.clients.connections.remove(connection) {
             self.outbox.wake.extend(connection.lock().close());
         }
     }
 
     /// Closes a client's connection at once.
-    pub(crate) fn cut_connection(&mut self, connection: Option<ConnectionId>) {
-        if let Some(connection) = connection.and_then(|connection| self.clients.connections.remove(connection)) {
-            self.outbox.wake.extend(connection.lock().cut());
+    pub(crate) fn abort_connection(&mut self, connection: ConnectionId) {
+        if let Some(connection) = self.clients.connections.remove(connection) {
+            self.outbox.abort_client(&connection);
         }
     }
 
@@ -95,16 +110,18 @@ impl Core {
     /// Begins the lease of a global session, whose timeout starts at `from` or later.
     pub(crate) fn grant_lease(
         &self,
-        (session, timeout): (SessionId, SessionTimeout),
+        session: SessionId,
+        timeout: SessionTimeout,
         heartbeat: &Heartbeat,
         from: Instant,
     ) {
-        heartbeat.grant_lease(from, self.database.read().sessions().get(&session).copied().unwrap_or(timeout));
+        let logged_timeout = self.database.read().sessions().get(&session).copied();
+        heartbeat.grant_lease(from, logged_timeout.unwrap_or(timeout));
     }
 
     /// While confirmations are overdue, closes the connections whose leases end before the next heartbeat. Their clients would
     /// otherwise find out only with their next request.
-    pub(crate) fn cut_unleased(&mut self, now: Now) {
+    pub(crate) fn abort_if_lease_ends(&mut self, now: Now) {
         let Some(confirmed_at) = self.database.read().confirmed_at() else { return };
         let heartbeat_interval = self.heartbeat_interval();
         if now.since(confirmed_at) <= OVERDUE_HEARTBEATS * heartbeat_interval {
@@ -118,7 +135,9 @@ impl Core {
         if !ending.is_empty() {
             info!(connections = ending.len(), "closing client connections: no leader confirms their sessions");
         }
-        ending.into_iter().for_each(|connection| self.cut_connection(Some(connection)));
+        for connection in ending {
+            self.abort_connection(connection);
+        }
     }
 
     /// Opens a connection for an existing session. Its reads come after the writes that the session has in flight: a client
@@ -126,7 +145,8 @@ impl Core {
     pub(crate) fn open_connection(
         &mut self,
         connection: &Arc<ClientConnection>,
-        (session, timeout): (SessionId, SessionTimeout),
+        session: SessionId,
+        timeout: SessionTimeout,
         heartbeat: Arc<Heartbeat>,
         read_only: Option<bool>,
     ) {
@@ -136,29 +156,29 @@ impl Core {
             && let Some(lease_end) = heartbeat.lease_end(confirmed_at, timeout)
             && lease_end <= heartbeat.heard_at() + self.heartbeat_interval()
         {
-            return self.outbox.wake.extend(connection.lock().cut());
+            self.outbox.abort_client(connection);
+            return;
         }
         // On a learner, the writes of its clients are in `forwarded` until they come back from the leader.
-        let learns = matches!(self.role_status.mode, Mode::Follower | Mode::Observer);
-        let behind = if learns {
+        let is_learner = matches!(self.role_status.mode, Mode::Follower | Mode::Observer);
+        let has_writes_in_flight = if is_learner {
             self.clients.forwarded.has_request_of(session)
         } else {
             self.log.in_flight.has_request_of(session)
         };
         self.clients.forwarded.arrived(session);
-        self.outbox.wake.extend(connection.open(
-            self.database.read().auth(),
-            session,
-            timeout,
-            heartbeat,
-            read_only,
-            behind,
-        ));
+        let waker =
+            connection.open(self.database.read().auth(), session, timeout, heartbeat, read_only, has_writes_in_flight);
+        self.outbox.wake.extend(waker);
+        if !has_writes_in_flight {
+            return;
+        }
+        // This entry follows the session's writes, and lets the connection go on once they are applied.
         let origin = Origin::Reconnected(Arc::clone(connection));
-        match (behind, learns) {
-            (false, _) => {}
-            (true, true) => self.clients.forwarded.push_answer(ErrorCode::OK, origin),
-            (true, false) => self.log.in_flight.push(InFlightItem::Answer { error: ErrorCode::OK, origin }),
+        if is_learner {
+            self.clients.forwarded.push_answer(ErrorCode::OK, origin);
+        } else {
+            self.log.in_flight.push(InFlightItem::Answer { error: ErrorCode::OK, origin });
         }
     }
 }

@@ -37,14 +37,13 @@ impl Core {
     pub(crate) fn check_voter_sizes(&self, next: &Ensemble, tree_bytes: u64) -> Result<(), VoterTooSmall> {
         let limit_of =
             |sid| if sid == self.me() { self.own_data_limit() } else { self.members.data_limits.get(&sid).copied() };
-        match next.voters().filter_map(|sid| Some((limit_of(sid)?, sid))).min() {
-            Some((limit, sid))
-                if limit < self.data_bytes_max() / 100 * 99 && DataLimit::is_close(tree_bytes, limit) =>
-            {
-                Err(VoterTooSmall { sid, limit, tree_bytes })
-            }
-            Some(_) | None => Ok(()),
+        let smallest = next.voters().filter_map(|sid| Some((limit_of(sid)?, sid))).min();
+        let Some((limit, sid)) = smallest else { return Ok(()) };
+        let lowers_limit = limit < self.data_bytes_max() / 100 * 99;
+        if lowers_limit && DataLimit::is_close(tree_bytes, limit) {
+            return Err(VoterTooSmall { sid, limit, tree_bytes });
         }
+        Ok(())
     }
 
     /// The size that the tree must not exceed, bytes.

@@ -27,28 +27,35 @@ const CHANGES_COMPARED: usize = 20;
 /// A server that refuses a leader passes it over in elections. With each further refusal this time doubles, up to this factor.
 const AVOID_FACTOR_MAX: u64 = 16;
 
-/// The children of the root that clients have created, in order: a hash of the path and of the zxid and time of the creation, and
-/// that zxid.
+/// The children of the root that clients have created, sorted.
 #[derive(Debug)]
-pub(super) struct TopZnodes(Vec<(u64, Zxid)>);
+pub(super) struct TopZnodes(Vec<TopZnode>);
+
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct TopZnode {
+    /// A hash of the name, and of the zxid and the time of the creation.
+    identity: u64,
+    created: Zxid,
+}
 
 impl TopZnodes {
     pub(super) fn of(tree: &Tree) -> Self {
         let names = tree.find("/").into_iter().flat_map(ZnodeRef::children).filter(|name| *name != "zookeeper");
-        let hash = |name| {
+        let describe = |name| {
             let stat = tree.find(&format!("/{name}"))?.stored_stat();
-            Some((FixedState::default().hash_one((name, stat.czxid, stat.ctime)), Zxid(stat.czxid)))
+            let identity = FixedState::default().hash_one((name, stat.czxid, stat.ctime));
+            Some(TopZnode { identity, created: Zxid(stat.czxid) })
         };
-        let mut hashes: Vec<_> = names.filter_map(hash).collect();
-        hashes.sort_unstable();
-        Self(hashes)
+        let mut znodes: Vec<_> = names.filter_map(describe).collect();
+        znodes.sort_unstable();
+        Self(znodes)
     }
 
     /// Whether their tree has a znode of a client from the txns up to `upto`, and `other` has none of its znodes. No znode
-    /// outlives its parent, so these tell.
+    /// outlives its parent, so comparing the root's children is enough.
     fn is_unrelated_to(&self, other: &Tree, upto: Zxid) -> bool {
-        self.0.iter().any(|(_, created)| *created <= upto)
-            && Self::of(other).0.iter().all(|znode| self.0.binary_search(znode).is_err())
+        let has_data_to_lose = self.0.iter().any(|znode| znode.created <= upto);
+        has_data_to_lose && Self::of(other).0.iter().all(|znode| self.0.binary_search(znode).is_err())
     }
 }
 
@@ -143,7 +150,11 @@ impl Core {
     /// Before the first txn of a standalone server goes into a member's log, records that this history is no longer the
     /// ensemble's (rule D2 of docs/replication.md).
     pub(crate) fn fork_if_written(&mut self) {
-        let Some(after) = self.provenance.forks_after.take_if(|after| self.log.last > *after) else { return };
+        let Some(after) = self.provenance.forks_after else { return };
+        if self.log.last <= after {
+            return;
+        }
+        self.provenance.forks_after = None;
         self.provenance.record.epochs.fork(after, &mut self.random);
         self.provenance.record.configurations.clear();
         // This overtakes the txns, which are still in the outbox.
@@ -158,12 +169,17 @@ impl Core {
     /// D2: whether the epochs of a leader show that it lacks a committed txn of this server, or has other txns under its zxids.
     /// Apache servers and the first release of zkd tell no epochs.
     pub(crate) fn has_diverged_from(&self, epochs: Option<&EpochHistory>) -> bool {
-        let (own, none) = (&self.provenance.record.epochs, EpochHistory::default());
-        let leader = epochs.unwrap_or(&none);
+        if !self.has_history() {
+            return false;
+        }
+        let own = &self.provenance.record.epochs;
+        let no_epochs = EpochHistory::default();
+        let leader = epochs.unwrap_or(&no_epochs);
+        let committed = self.provenance.known_committed;
         let last = self.last_in_files();
-        self.has_history()
-            && (self.provenance.known_committed > Zxid::ZERO && leader.lacks(self.provenance.known_committed, own)
-                || last.counter() != 0 && leader.differs_at(last, own))
+        let lacks_committed_txn = committed > Zxid::ZERO && leader.lacks(committed, own);
+        let has_other_last_txn = last.counter() != 0 && leader.differs_at(last, own);
+        lacks_committed_txn || has_other_last_txn
     }
 
     /// The last txn in the log, also if that is damaged and not loaded.
@@ -179,20 +195,26 @@ impl Core {
     /// D3: whether nothing proves that this server's history and the leader's have one origin, so that only their data can tell.
     /// An Apache leader has no such proof to offer, so a server that has followed a leader with its data before trusts it.
     pub(crate) fn doubts_origin(&self, epochs: Option<&EpochHistory>) -> bool {
+        if !self.has_history() {
+            return false;
+        }
         let own = &self.provenance.record.epochs;
-        self.has_history()
-            && match epochs {
-                Some(leader) => !leader.has_common_epoch(own),
-                None => own.starts().is_empty() || self.is_untouched(),
-            }
+        match epochs {
+            Some(leader) => !leader.has_common_epoch(own),
+            None => own.starts().is_empty() || self.is_untouched(),
+        }
     }
 
     /// D3: whether a DIFF could continue this server's log with the txns of another history. Members that are restored to different
     /// points in time have marks in common, and get the same zxid.
     pub(crate) fn doubts_last_txn(&self, epochs: Option<&EpochHistory>) -> bool {
-        let (last, own) = (self.log.last, &self.provenance.record.epochs);
-        self.doubts_origin(epochs)
-            || last.counter() == 0 && epochs.is_some_and(|leader| leader.begins_elsewhere(last.epoch(), own))
+        if self.doubts_origin(epochs) {
+            return true;
+        }
+        let last = self.log.last;
+        let own = &self.provenance.record.epochs;
+        let is_start_of_epoch = last.counter() == 0;
+        is_start_of_epoch && epochs.is_some_and(|leader| leader.begins_elsewhere(last.epoch(), own))
     }
 
     /// D3: the last txn and the zxid before it, if they are in memory. A leader that has the same txn has the same history.
@@ -206,19 +228,31 @@ impl Core {
 
     /// D2 and D3: whether a leader's snapshot is of another history than this server's database.
     pub(crate) fn has_diverged_from_snapshot(&self, load: &DatabaseBuilder, epochs: Option<&EpochHistory>) -> bool {
-        let Some(tree) = load.tree().filter(|_| self.has_history()) else { return false };
+        if !self.has_history() {
+            return false;
+        }
+        let Some(tree) = load.tree() else { return false };
+        if self.has_committed_after(load.last_zxid()) || self.began_epoch_without(tree, load.last_zxid()) {
+            return true;
+        }
         let newest = self.log.history.back_from(self.provenance.known_committed).take(CHANGES_COMPARED);
         let mut committed = newest.filter_map(|(_, txn)| LogEntry::decode(txn).ok());
-        let upto = self.last_to_protect(epochs);
-        self.has_committed_after(load.last_zxid())
-            || self.began_epoch_without(tree, load.last_zxid())
-            || !committed.all(|entry| shows(tree, entry.header.zxid, &entry.txn))
-            || self.doubts_origin(epochs)
-                && match (&self.repairs.remains, &self.snapshots.unloaded) {
-                    (Some(remains), _) => remains.is_unrelated_to(tree),
-                    (None, Some(top)) => top.is_unrelated_to(tree, upto),
-                    (None, None) => TopZnodes::of(self.database.read().tree()).is_unrelated_to(tree, upto),
-                }
+        let shows_committed_txns = committed.all(|entry| shows(tree, entry.header.zxid, &entry.txn));
+        if !shows_committed_txns {
+            return true;
+        }
+        self.doubts_origin(epochs) && self.is_unrelated_to(tree, self.last_to_protect(epochs))
+    }
+
+    /// D3: whether this server has znodes from the txns up to `upto`, and `tree` has none of this server's znodes.
+    fn is_unrelated_to(&self, tree: &Tree, upto: Zxid) -> bool {
+        if let Some(remains) = &self.repairs.remains {
+            return remains.is_unrelated_to(tree);
+        }
+        match &self.snapshots.unloaded {
+            Some(top) => top.is_unrelated_to(tree, upto),
+            None => TopZnodes::of(self.database.read().tree()).is_unrelated_to(tree, upto),
+        }
     }
 
     /// D4: whether this server's history has reached a later epoch than `last` without any of the client writes in `tree`. After a
@@ -241,8 +275,8 @@ impl Core {
 
     /// Whether this server has a history that a leader has to continue. The beginning of an epoch stands for all txns before it.
     fn has_history(&self) -> bool {
-        self.log.last > Zxid::ZERO && self.provenance.state != HistoryState::Replaceable
-            || self.repairs.remains.is_some()
+        let has_log_to_keep = self.log.last > Zxid::ZERO && self.provenance.state != HistoryState::Replaceable;
+        has_log_to_keep || self.repairs.remains.is_some()
     }
 
     /// Whether no client has ever written to this server's database.

@@ -32,11 +32,27 @@ impl RecentDuration {
     }
 }
 
+/// A leader whose epoch a timeout has ended on this server.
+#[derive(Clone, Copy, Debug)]
+struct Suspect {
+    leader: Sid,
+    timed_out_at: Instant,
+}
+
+/// Txns wait for the disk.
+#[derive(Clone, Copy, Debug)]
+struct PendingFlush {
+    /// The end of the flushed log.
+    durable: Zxid,
+    /// Since when the flushed log has ended there.
+    since: Instant,
+}
+
 /// What this server has learned about the speed of its surroundings.
 #[derive(Debug, Default)]
 pub(crate) struct FailureDetector {
-    /// The leader whose epoch a timeout has ended here, and when; until this server serves again.
-    suspect: Option<(Sid, Instant)>,
+    /// The leader that has timed out last, until this server serves again.
+    suspect: Option<Suspect>,
     /// How many timeouts have led to no quick replacement of the leader.
     needless_timeouts: Backoff,
     /// How many attempts to join a leader have timed out since this server last served.
@@ -45,10 +61,11 @@ pub(crate) struct FailureDetector {
     /// How long the last search for a leader took, or the shortest round trip since then. A hand-over can come before any
     /// round trip has been measured.
     search_time: Millis,
-    /// The end of the flushed log while txns wait for the disk, and since when it has been there.
-    flush: Option<(Zxid, Instant)>,
+    /// `None` while the whole log is flushed.
+    flush: Option<PendingFlush>,
+    /// How long flushes take.
     flushes: RecentDuration,
-    /// To the leader and back, or from the leader to its quorum.
+    /// How long a round trip takes: from a learner to its leader, or from a leader to its quorum.
     round_trips: RecentDuration,
     /// When this server last left packets unread because its log was too far behind.
     pub(crate) backlogged_at: Option<Instant>,
@@ -63,7 +80,7 @@ pub(crate) struct FailureDetector {
 impl FailureDetector {
     /// The leader, which may be this server, and its quorum have lost each other by a timeout.
     pub(crate) const fn timed_out(&mut self, now: Now, leader: Sid) {
-        self.suspect = Some((leader, now.instant));
+        self.suspect = Some(Suspect { leader, timed_out_at: now.instant });
     }
 
     pub(crate) const fn search_began(&mut self, now: Now) {
@@ -88,7 +105,7 @@ impl FailureDetector {
 
     /// For how long the log has made no progress.
     pub(crate) fn log_stalled_for(&self, now: Now) -> Millis {
-        self.flush.map_or(Millis::ZERO, |(_, since)| now.since(since))
+        self.flush.map_or(Millis::ZERO, |flush| now.since(flush.since))
     }
 
     /// F4: the leader has not heard of these sessions in its epoch. A live client pings within a third of its timeout.
@@ -103,10 +120,16 @@ impl FailureDetector {
 impl Core {
     /// How long a serving zkd leader, or its quorum, may be silent at present.
     pub(crate) fn silence_max(&self) -> Millis {
-        let (detector, sync_limit) = (&self.detector, self.sync_limit());
+        let detector = &self.detector;
+        let sync_limit = self.sync_limit();
+        if detector.has_overdue_session {
+            // An election would renew that session (F4).
+            return sync_limit;
+        }
         let grown = detector.needless_timeouts.excusing(1).grow(self.peer_timeout(), sync_limit);
+        // Giving up a leader gains nothing if waiting for it is quicker than electing another.
         let election_time = ELECTION_STEPS * (detector.flushes.shorter() + detector.round_trips.shorter());
-        if detector.has_overdue_session { sync_limit } else { grown.max(election_time).min(sync_limit) }
+        grown.max(election_time).min(sync_limit)
     }
 
     /// A peer that was last heard at `heard_at` is heard again. Returns until when its silence is no sign of failure.
@@ -129,24 +152,35 @@ impl Core {
 
     /// This server begins to serve under `leader`.
     pub(crate) fn note_leader(&mut self, now: Now, leader: Sid) {
-        let (timeout, detector) = (self.peer_timeout(), &mut self.detector);
-        if detector.suspect.take().is_some_and(|(sid, at)| sid == leader || now.instant > at + timeout) {
-            detector.needless_timeouts.fail(now.instant);
+        let timeout = self.peer_timeout();
+        let detector = &mut self.detector;
+        if let Some(suspect) = detector.suspect.take() {
+            let is_same_leader = suspect.leader == leader;
+            let was_slow_to_replace = now.instant > suspect.timed_out_at + timeout;
+            if is_same_leader || was_slow_to_replace {
+                detector.needless_timeouts.fail(now.instant);
+            }
         }
-        (detector.failed_joins, detector.has_overdue_session) = (Backoff::NONE, false);
+        detector.failed_joins = Backoff::NONE;
+        detector.has_overdue_session = false;
         self.provenance.refusals = Backoff::NONE;
     }
 
     /// Times the flushes, and forgets old timeouts. A member calls it after every input.
     pub(crate) fn update_detector(&mut self, now: Now) {
-        let (durable, is_synced) = (self.log.durable.zxid(), self.is_log_synced());
-        let (forget_after, stall_max) = (FORGET_SYNC_LIMITS * self.sync_limit(), self.log_stall_max());
+        let durable = self.log.durable.zxid();
+        let is_synced = self.is_log_synced();
+        let forget_after = FORGET_SYNC_LIMITS * self.sync_limit();
+        let stall_max = self.log_stall_max();
         let detector = &mut self.detector;
-        if let Some((_, since)) = detector.flush.take_if(|(at, _)| *at != durable || is_synced) {
-            detector.flushes.note(since, now);
+        if let Some(flush) = detector.flush
+            && (flush.durable != durable || is_synced)
+        {
+            detector.flushes.note(flush.since, now);
+            detector.flush = None;
         }
         if !is_synced {
-            detector.flush.get_or_insert((durable, now.instant));
+            detector.flush.get_or_insert(PendingFlush { durable, since: now.instant });
         }
         detector.needless_timeouts.forget_after(forget_after, now.instant);
         detector.disk_failures.forget_after(FORGET_SYNC_LIMITS * stall_max, now.instant);

@@ -31,8 +31,9 @@ pub(crate) struct HeldClients {
     pub(crate) unsent: Vec<WriteRequest>,
     /// The local sessions of the last role.
     pub(crate) local: Option<LocalSessions>,
-    /// Where the clients were served last.
+    /// The epoch in which the held clients were served last.
     pub(crate) epoch: Epoch,
+    /// Where their writes went in that epoch.
     pub(crate) upstream: Upstream,
     /// The previous leader has heard of all activity of the held clients before this time.
     pub(crate) reported_at: Instant,
@@ -44,11 +45,14 @@ pub(crate) enum Upstream {
     /// To a leader that grants leases, which may be this server. It ignores a learner's link once it has admitted the next one.
     #[default]
     Leader,
-    /// Through an observer master to such a leader.
+    /// Through an observer master to a leader that grants leases.
     ObserverMaster,
-    /// To an Apache server or zkd 0.1. It had received everything that was sent until this time, and the sessions that it had
-    /// expired by then have ended here.
-    Older { reached_at: Instant },
+    /// To an Apache server or zkd 0.1, which grant no leases.
+    WithoutLeases {
+        /// The leader had received everything that was sent until this time, and the sessions that it had expired by then have ended
+        /// here.
+        reached_at: Instant,
+    },
 }
 
 /// A global session whose connection is held.
@@ -78,14 +82,14 @@ impl HeldClients {
 }
 
 impl Core {
-    /// A role has ended. `local` are its local sessions.
+    /// A role has ended: holds the connections that can be resumed, and closes the others. `local` are the role's local sessions.
     pub(crate) fn hold_clients(&mut self, now: Now, local: Option<LocalSessions>, upstream: Upstream) {
         let _role_has_ended = self.apply(now, self.log.committed, &[]);
         self.log.in_flight.hand_clients_to(&mut self.clients.forwarded);
         let may_serve_soon = !self.stopping && !self.disk_full;
         let keeps = may_serve_soon && self.config.ensemble.is_some() && self.quorum().keeps_connections;
-        if keeps {
-            self.clients.held.local = local.or_else(|| self.clients.held.local.take());
+        if keeps && local.is_some() {
+            self.clients.held.local = local;
         }
         // If clients of an earlier role are still held, the others have only just connected.
         if keeps && self.role_status.epoch > 0 && self.clients.held.is_empty() {
@@ -93,21 +97,28 @@ impl Core {
             self.clients.forwarded.interrupt();
         }
         self.clients.forwarded.abandon();
-        self.cut_unheld();
-        self.cut_held_if(|_| !keeps);
+        self.abort_unheld();
+        if !keeps {
+            self.abort_all_held();
+        }
         self.drop_requests_if_none_held();
     }
 
     fn hold_open_connections(&mut self, now: Now, upstream: Upstream) {
         let until_max = now.instant + self.sync_limit();
-        let (database, held) = (self.database.read(), &mut self.clients.held);
-        let (from, reported_at) = match upstream {
-            Upstream::Older { reached_at } => (reached_at, reached_at),
-            Upstream::Leader | Upstream::ObserverMaster => {
-                (now.instant, earliest(now.instant, database.confirmed_at()))
-            }
+        let database = self.database.read();
+        let held = &mut self.clients.held;
+        held.epoch = self.role_status.epoch;
+        held.upstream = upstream;
+        held.reported_at = match upstream {
+            Upstream::WithoutLeases { reached_at } => reached_at,
+            Upstream::Leader | Upstream::ObserverMaster => earliest(now.instant, database.confirmed_at()),
         };
-        (held.epoch, held.upstream, held.reported_at) = (self.role_status.epoch, upstream, reported_at);
+        // Without a lease, only the last contact with the leader shows for how long a session is safe.
+        let from = match upstream {
+            Upstream::WithoutLeases { reached_at } => reached_at,
+            Upstream::Leader | Upstream::ObserverMaster => now.instant,
+        };
         let mut closing = Vec::new();
         for connection in self.clients.connections.iter() {
             let mut state = connection.lock();
@@ -134,25 +145,31 @@ impl Core {
     }
 
     /// Closes all connections that are not held.
-    pub(crate) fn cut_unheld(&mut self) {
+    pub(crate) fn abort_unheld(&mut self) {
         let is_held = |connection: &ClientConnection| self.clients.held.has(connection.lock().session(), connection);
         let others: Vec<_> = self.clients.connections.iter().filter(|one| !is_held(one)).map(|one| one.id).collect();
-        others.into_iter().for_each(|connection| self.cut_connection(Some(connection)));
+        for connection in others {
+            self.abort_connection(connection);
+        }
     }
 
     /// Closes the held connection of a session, if it has one.
-    pub(crate) fn cut_held(&mut self, session: SessionId) {
+    pub(crate) fn abort_held(&mut self, session: SessionId) {
         let Some(connection) = self.clients.held.connections.remove(&session) else { return };
-        self.outbox.wake.extend(connection.lock().cut());
+        self.outbox.abort_client(&connection);
         self.clients.connections.remove(connection.id);
         self.drop_requests_if_none_held();
     }
 
+    pub(crate) fn abort_all_held(&mut self) {
+        self.abort_held_if(|_| true);
+    }
+
     /// Closes the held connections for which `is_chosen` is true.
-    pub(crate) fn cut_held_if(&mut self, is_chosen: impl Fn(&ClientConnection) -> bool) {
+    pub(crate) fn abort_held_if(&mut self, is_chosen: impl Fn(&ClientConnection) -> bool) {
         let chosen = self.clients.held.connections.iter().filter(|(_, connection)| is_chosen(connection));
         for session in chosen.map(|(session, _)| *session).collect::<Vec<_>>() {
-            self.cut_held(session);
+            self.abort_held(session);
         }
     }
 
@@ -161,16 +178,18 @@ impl Core {
         for session in ended {
             let held = self.clients.held.connections.get(session);
             if held.is_some_and(|connection| connection.lock().is_open()) {
-                self.cut_held(*session);
+                self.abort_held(*session);
             }
         }
     }
 
     /// Closes the connections that were held for too long.
     pub(crate) fn expire_held(&mut self, now: Now) {
-        while let Some(&(_, session)) = self.clients.held.deadlines.first().filter(|(at, _)| *at <= now.instant) {
+        while let Some(&(deadline, session)) = self.clients.held.deadlines.first()
+            && deadline <= now.instant
+        {
             self.clients.held.deadlines.pop_first();
-            self.cut_held(session);
+            self.abort_held(session);
         }
     }
 
@@ -178,8 +197,12 @@ impl Core {
     fn drop_requests_if_none_held(&mut self) {
         if self.clients.held.is_empty() {
             self.clients.held.deadlines.clear();
-            self.clients.held.unsent.drain(..).for_each(|request| self.outbox.drop_request(&request.connection));
-            self.clients.forwarded.take_interrupted().into_iter().for_each(Origin::abandon);
+            for request in self.clients.held.unsent.drain(..) {
+                self.outbox.drop_request(&request.connection);
+            }
+            for origin in self.clients.forwarded.take_interrupted() {
+                origin.abandon();
+            }
         }
     }
 
@@ -196,25 +219,32 @@ impl Core {
     /// The sessions that a new role has to take over.
     pub(crate) fn held_sessions(&self) -> Vec<HeldSession> {
         let database = self.database.read();
-        let held = self.clients.held.connections.iter().filter_map(|(&session, connection)| {
-            let (state, logged_timeout) = (connection.lock(), *database.sessions().get(&session)?);
-            let heartbeat = Arc::clone(state.heartbeat().filter(|_| state.is_open())?);
-            Some(HeldSession {
-                session,
-                connection: connection.id,
-                timeout: state.timeout(),
-                logged_timeout,
-                heartbeat,
-            })
-        });
-        held.collect()
+        let mut sessions = Vec::new();
+        for (&session, connection) in &self.clients.held.connections {
+            let state = connection.lock();
+            // A local session is not in the database.
+            let Some(&logged_timeout) = database.sessions().get(&session) else { continue };
+            if state.is_open()
+                && let Some(heartbeat) = state.heartbeat()
+            {
+                sessions.push(HeldSession {
+                    session,
+                    connection: connection.id,
+                    timeout: state.timeout(),
+                    logged_timeout,
+                    heartbeat: Arc::clone(heartbeat),
+                });
+            }
+        }
+        sessions
     }
 
     /// Serves the held clients again. The database must have every txn that an interrupted write can ever cause. Returns the
     /// writes that the role has to order.
     pub(crate) fn resume_clients(&mut self, now: Now) -> Vec<WriteRequest> {
         self.expire_held(now);
-        let (database, clients) = (self.database.read(), &mut self.clients);
+        let database = self.database.read();
+        let clients = &mut self.clients;
         let mut writes = Vec::new();
         for origin in clients.forwarded.take_interrupted() {
             match origin {
@@ -225,22 +255,25 @@ impl Core {
             }
         }
         writes.append(&mut clients.held.unsent);
-        if let Upstream::Older { .. } = clients.held.upstream {
+        if let Upstream::WithoutLeases { .. } = clients.held.upstream {
             // Such a leader logs no claims, so the history cannot show that these writes are still wanted.
-            let doubtful = writes.iter().filter(|write| write.op != OpCode::SYNC);
-            self.outbox.wake.extend(doubtful.filter_map(|write| write.connection.lock().cut()));
+            for write in writes.iter().filter(|write| write.op != OpCode::SYNC) {
+                self.outbox.abort_client(&write.connection);
+            }
         }
         clients.held.deadlines.clear();
         let connections = clients.held.connections.len();
         for (session, connection) in std::mem::take(&mut clients.held.connections) {
             if clients.forwarded.has_moved(session) {
-                self.outbox.wake.extend(connection.lock().cut());
+                self.outbox.abort_client(&connection);
             }
             connection.release(&database, now.instant, &mut self.outbox.wake);
         }
         clients.forwarded.answer_first(&database, now, &mut self.outbox.wake);
         let is_gone = |write: &mut WriteRequest| !write.connection.lock().is_open();
-        writes.extract_if(.., is_gone).for_each(|write| self.outbox.drop_request(&write.connection));
+        for write in writes.extract_if(.., is_gone) {
+            self.outbox.drop_request(&write.connection);
+        }
         Event::ClientsResumed { connections, writes: writes.len() }.report();
         writes
     }

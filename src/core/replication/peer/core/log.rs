@@ -29,14 +29,27 @@ pub(crate) struct LogTail {
     pub(crate) durable: Durable,
     /// The last txn that is known to be committed.
     pub(crate) committed: Zxid,
-    /// The size of the last proposal, the smallest and the largest, bytes.
-    pub(crate) proposal_bytes: Option<(usize, usize, usize)>,
+    /// The sizes of the proposals since the start or the last `srst`; `None` before the first.
+    pub(crate) proposal_bytes: Option<ProposalSizes>,
+}
+
+/// The sizes of proposals, bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct ProposalSizes {
+    /// The size of the last proposal.
+    pub last: usize,
+    /// The size of the smallest proposal.
+    pub min: usize,
+    /// The size of the largest proposal.
+    pub max: usize,
 }
 
 impl LogTail {
     /// A log that ends with `txns`. `history` is empty.
     pub(super) fn new(mut history: History, txns: impl IntoIterator<Item = LoggedTxn>, durable: Durable) -> Self {
-        txns.into_iter().for_each(|(zxid, body)| history.push(zxid, body));
+        for (zxid, body) in txns {
+            history.push(zxid, body);
+        }
         let in_flight = InFlight::default();
         Self { history, in_flight, last: durable.zxid(), durable, committed: Zxid::ZERO, proposal_bytes: None }
     }
@@ -58,9 +71,11 @@ impl Core {
         self.note_members(&body);
         let ends_file = self.snapshots.schedule.logged(body.len() as u64);
         self.log.last = zxid;
-        let (bytes, known) = (body.len(), self.log.proposal_bytes);
-        self.log.proposal_bytes =
-            Some(known.map_or((bytes, bytes, bytes), |(_, min, max)| (bytes, min.min(bytes), max.max(bytes))));
+        let bytes = body.len();
+        self.log.proposal_bytes = Some(match self.log.proposal_bytes {
+            Some(sizes) => ProposalSizes { last: bytes, min: sizes.min.min(bytes), max: sizes.max.max(bytes) },
+            None => ProposalSizes { last: bytes, min: bytes, max: bytes },
+        });
         if self.keeps_log() {
             self.outbox.log(zxid, body.clone());
             if ends_file {
@@ -72,7 +87,8 @@ impl Core {
 
     /// The log is synced up to `durable`. Members of an ensemble acknowledge these txns now: their ages go into a metric.
     pub(crate) fn log_synced(&mut self, now: Now, durable: Durable) {
-        let (before, upto) = (self.log.durable.zxid(), durable.zxid());
+        let before = self.log.durable.zxid();
+        let upto = durable.zxid();
         self.log.durable = self.log.durable.max(durable);
         if self.config.ensemble.is_none() || self.observes() {
             return;
@@ -82,7 +98,9 @@ impl Core {
         let in_flight = self.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= before);
         let mut ages = SampleBatch::new(&self.config.metrics, &[AdvancedSummary::proposal_ack_creation_latency]);
         for (zxid, txn) in applied.chain(in_flight).take_while(|(zxid, _)| *zxid <= upto) {
-            ages.extend(txn_age(now, txn).map(|age| age.0));
+            if let Some(age) = txn_age(now, txn) {
+                ages.add(age.0);
+            }
             if self.role_status.mode == Mode::Leader {
                 self.observe_ack(now, self.me(), zxid);
             }
@@ -122,19 +140,24 @@ impl Core {
         if !self.log.in_flight.is_ready(upto) {
             return Applied::default();
         }
-        let (keeps, keeps_log) = (self.config.ensemble.is_some(), self.keeps_log());
+        // Only a member of an ensemble keeps applied txns for learners.
+        let keeps_history = self.config.ensemble.is_some();
+        let keeps_log = self.keeps_log();
         let database = Arc::clone(&self.database);
         let mut database = database.write();
         let history = &mut self.log.history;
         let metrics = &self.config.metrics;
         let mut ages = SampleBatch::new(metrics, latencies);
         let keep = move |zxid, body: Bytes, proposed_at| {
-            ages.extend(now.wall.checked_since(proposed_at).map(|age| age.0));
-            if keeps {
+            if let Some(age) = now.wall.checked_since(proposed_at) {
+                ages.add(age.0);
+            }
+            if keeps_history {
                 history.push(zxid, body);
             }
         };
-        let (forwarded, wake) = (&mut self.clients.forwarded, &mut self.outbox.wake);
+        let forwarded = &mut self.clients.forwarded;
+        let wake = &mut self.outbox.wake;
         let applied = self.log.in_flight.apply(upto, &mut database, forwarded, now, keep, wake);
         if applied.txns > 0 {
             metrics.sample(BasicSummary::commit_commit_proc_req_queued, applied.txns as u64);
@@ -180,7 +203,8 @@ impl Core {
 
     /// The txns after `durable` are removed from the log on disk. None of them was applied.
     pub(crate) fn log_truncated(&mut self, now: Now, durable: Durable) {
-        (self.log.last, self.log.durable) = (durable.zxid(), durable);
+        self.log.last = durable.zxid();
+        self.log.durable = durable;
         self.log.in_flight.truncate(self.log.last);
         self.reload_members(now);
     }

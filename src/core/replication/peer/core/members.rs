@@ -34,14 +34,20 @@ pub(crate) struct Members {
     pub(crate) mismatch: Option<&'static str>,
     /// For each other server, the voters of the static configuration in its last notification.
     voters_of: BTreeMap<Sid, BTreeSet<Sid>>,
-    /// The configuration in the last notification, with its text. Most notifications repeat it.
-    last_heard: (Option<Bytes>, Option<Ensemble>),
+    /// The configuration in the last notification. Most notifications repeat it, so it is parsed only once.
+    last_heard: HeardConfig,
     /// For each other server, the size of the tree that it can hold, bytes.
     pub(super) data_limits: BTreeMap<Sid, u64>,
     /// For each server that has learned from this one, the release that it ran then.
     pub(crate) releases: BTreeMap<Sid, PeerFeatures>,
     /// The largest tree with which this server has begun to serve, bytes.
     pub(super) given_tree_bytes: u64,
+}
+
+#[derive(Debug, Default)]
+struct HeardConfig {
+    text: Option<Bytes>,
+    parsed: Option<Ensemble>,
 }
 
 impl Members {
@@ -51,10 +57,10 @@ impl Members {
 
     /// The configuration in a notification.
     pub(crate) fn parse(&mut self, heard: &Notification) -> Option<Ensemble> {
-        if self.last_heard.0 != heard.config {
-            self.last_heard = (heard.config.clone(), heard.members());
+        if self.last_heard.text != heard.config {
+            self.last_heard = HeardConfig { text: heard.config.clone(), parsed: heard.members() };
         }
-        self.last_heard.1.clone()
+        self.last_heard.parsed.clone()
     }
 
     /// Whether `candidate` is not a voter in the static configuration of `server`, as far as this server has heard.
@@ -135,6 +141,7 @@ impl Core {
         self.publish_members(now);
     }
 
+    /// With `reconfigEnabled`: decides at the start whether the configuration files or the database have the members that apply.
     fn compare_files_with_database(&mut self) {
         let last = self.log.last;
         let in_tree = self.members_in_tree();
@@ -157,7 +164,8 @@ impl Core {
         let lacks_committed = committed.as_ref().is_some_and(|committed| committed.version() > version);
         let has_edited_voters =
             committed.as_ref().is_some_and(|known| known.version() == version && !known.same_quorums(self.members()));
-        let are_operators_files = lacks_committed || has_edited_voters || version == 0 && newest.is_some();
+        let lacks_version = version == 0 && newest.is_some();
+        let are_operators_files = lacks_committed || has_edited_voters || lacks_version;
         if !are_operators_files {
             self.reconfigure(|membership| membership.recover(last, newest));
             return;
@@ -186,12 +194,10 @@ impl Core {
             return None;
         }
         let in_database = membership.earlier().last()?;
-        let file = self
-            .config
-            .settings
-            .file
-            .as_ref()
-            .map_or_else(|| "zoo.cfg".to_owned(), |file| quoted(&file.to_string_lossy()));
+        let file = match &self.config.settings.file {
+            Some(file) => quoted(&file.to_string_lossy()),
+            None => "zoo.cfg".to_owned(),
+        };
         let mut recover = format!("zkd recover --config {file}");
         for (sid, server) in self.members().servers() {
             recover += " --member ";
@@ -220,8 +226,10 @@ impl Core {
         }
     }
 
+    /// Keeps this server from voting until a leader has sent it the database.
     fn abstain(&mut self, reason: &'static str) {
-        (self.provenance.state, self.members.mismatch) = (HistoryState::Lost, Some(reason));
+        self.provenance.state = HistoryState::Lost;
+        self.members.mismatch = Some(reason);
     }
 
     /// Another database has replaced this server's, or its log was truncated.
@@ -231,7 +239,9 @@ impl Core {
         let newest = unapplied.or_else(|| self.members_in_tree());
         if self.members.membership.as_ref().is_some_and(|known| known.committed().version() == 0) {
             // The database may be a copy, with the addresses of its original.
-            self.reconfigure(|membership| newest.is_some_and(|newest| membership.require_of_database(newest)));
+            if let Some(newest) = newest {
+                self.reconfigure(|membership| membership.require_of_database(newest));
+            }
             self.rewrite_members(None);
         } else {
             self.rewrite_members(newest);
@@ -285,7 +295,10 @@ impl Core {
     pub(crate) fn learn_candidates(&mut self, from: Sid, members: &Ensemble) {
         let is_outdated = self.reconfigures() && members.version() <= self.members().version();
         let is_known = self.membership().is_voter(from) || self.membership().is_electable(from);
-        if !is_outdated && is_known && self.change_members(|membership| membership.learn(members)) {
+        if is_outdated || !is_known {
+            return;
+        }
+        if self.change_members(|membership| membership.learn(members)) {
             info!(
                 from = from.0,
                 members = one_line(members),
@@ -316,7 +329,9 @@ impl Core {
         if is_newer {
             // The tree of a lost or damaged database must not reach the disk, where it would pass for a history.
             let has_database = self.log.last >= Zxid::ZERO && !self.awaits_repair();
-            self.snapshots.has_unlogged |= !kept_log && self.wants_log() && has_database;
+            if !kept_log && self.wants_log() && has_database {
+                self.snapshots.has_unlogged = true;
+            }
             Event::MembersChanged { version: self.members().zxid(), members: &one_line(self.members()) }.report();
         }
         self.outbox.after_log(Output::MembershipChanged(Box::new(self.membership().clone())));
@@ -357,9 +372,11 @@ impl Core {
     /// Whether `leader` may lead on when the members `next` are active: it has to be a voter, and to keep its addresses
     /// (zab.md 11).
     pub(crate) fn stays_leader(&self, leader: Sid, next: &Ensemble) -> bool {
-        let place = |server: &ServerSpec| server.listen(false, |address| address.quorum_port);
-        let was = self.members().server(leader).map(place);
-        next.is_voter(leader) && was.is_none_or(|was| next.server(leader).map(place) == Some(was))
+        let quorum_addresses = |server: &ServerSpec| server.listen(false, |address| address.quorum_port);
+        let before = self.members().server(leader).map(quorum_addresses);
+        let after = next.server(leader).map(quorum_addresses);
+        let keeps_addresses = before.is_none() || before == after;
+        next.is_voter(leader) && keeps_addresses
     }
 
     /// Writes what this server has to know after a restart: the epochs of its history, and without `reconfigEnabled` the
@@ -367,8 +384,9 @@ impl Core {
     /// instead, to be compared with the files at the next start.
     pub(crate) fn write_record(&mut self, epochs: EpochHistory, mut configurations: Vec<Ensemble>) {
         if self.reconfigures() {
-            let committed = Some(self.members().clone()).filter(|members| members.version() > 0);
-            configurations = committed.or_else(|| self.recorded_members()).into_iter().collect();
+            let has_version = self.members().version() > 0;
+            let committed = if has_version { Some(self.members().clone()) } else { self.recorded_members() };
+            configurations = committed.into_iter().collect();
         }
         let unleased = self.provenance.unleased.as_ref().map(|list| list.keys().copied().collect());
         let record = EnsembleRecord { epochs, configurations, unleased };

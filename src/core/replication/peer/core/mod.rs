@@ -18,9 +18,10 @@ mod unloading;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) use self::clients::is_claim;
+pub(super) use self::clients::{ServiceMode, is_claim};
 pub use self::data_limit::VoterTooSmall;
 pub(super) use self::held::{HeldSession, Upstream};
+pub use self::log::ProposalSizes;
 pub(super) use self::log::txn_age;
 pub use self::oracle::OracleAnswer;
 pub use self::repair::RepairState;
@@ -65,9 +66,11 @@ pub(super) struct Core {
     pub(super) members: Members,
     /// The last known card of each server.
     cards: BTreeMap<Sid, MemberCard>,
-    /// The hand-overs that this server has begun by itself.
+    /// For each successor, the hand-overs to it that this server has begun by itself.
     pub(super) attempts: BTreeMap<Sid, Backoff>,
+    /// See [`RoleStatus::move_verdict`].
     move_verdict: Option<MoveVerdict>,
+    /// How many roles have ended since the start.
     pub(super) ended_roles: u64,
     pub(super) provenance: Provenance,
     repairs: Repairs,
@@ -92,7 +95,8 @@ impl Core {
         let RecoveredState { database, history, durable, replayed_txns, epochs, committed, record } = recovered_state;
         let ensemble = config.ensemble.as_ref();
         let origin = fastrand::Rng::with_seed(config.seed).u64(..);
-        let recent = History::new(ensemble.map_or(0, |_| config.settings.quorum.commit_log_count));
+        // A standalone server has no learners to keep txns for.
+        let recent = History::new(if ensemble.is_some() { config.settings.quorum.commit_log_count } else { 0 });
         database.write().configure(Arc::clone(&config.settings));
         let mut core = Self {
             log: LogTail::new(recent.keep_at_most(config.limits.history_bytes_max), history, durable),
@@ -142,8 +146,11 @@ impl Core {
 
     /// The local sessions for a new role, if they are enabled.
     pub(super) fn take_local_sessions(&mut self) -> Option<LocalSessions> {
-        let wanted = self.config.ensemble.is_some() && self.quorum().local_sessions;
-        wanted.then(|| self.clients.held.local.take().unwrap_or_else(|| LocalSessions::new(self, false)))
+        if self.config.ensemble.is_none() || !self.quorum().local_sessions {
+            return None;
+        }
+        let of_last_role = self.clients.held.local.take();
+        Some(of_last_role.unwrap_or_else(|| LocalSessions::new(self)))
     }
 
     /// `peerTimeoutMs`: the least that [`Core::silence_max`] can be.
@@ -161,8 +168,8 @@ impl Core {
 
     /// The interval between heartbeats.
     pub(super) fn heartbeat_interval(&self) -> Millis {
-        (self.peer_timeout().min(self.shortest_session_timeout()) / HEARTBEATS_PER_TIMEOUT)
-            .clamp(Millis(1), HEARTBEAT_MAX)
+        let shortest_timeout = self.peer_timeout().min(self.shortest_session_timeout());
+        (shortest_timeout / HEARTBEATS_PER_TIMEOUT).clamp(Millis(1), HEARTBEAT_MAX)
     }
 
     /// A server that handles no input for longer than this, although it has asked for ticks, was paused.
@@ -189,7 +196,7 @@ impl Core {
         self.ticks(self.quorum().init_limit)
     }
 
-    /// `syncLimit`: how long it may be silent from then on.
+    /// `syncLimit`: how long a learner may be silent once it is synchronised.
     pub(super) fn sync_limit(&self) -> Millis {
         self.ticks(self.quorum().sync_limit)
     }
@@ -261,12 +268,12 @@ impl Core {
     }
 
     /// Whether no work on disk is under way that a new role has to wait for, except for the log.
-    pub(super) fn is_free(&self) -> bool {
+    pub(super) fn is_disk_work_done(&self) -> bool {
         self.disk_work == 0 && !self.snapshots.is_installing() && self.has_tree()
     }
 
     /// Whether everything that this server has begun to write is on disk.
     pub(super) fn is_settled(&self) -> bool {
-        self.is_free() && !self.snapshots.has_unlogged && self.is_log_synced()
+        self.is_disk_work_done() && !self.snapshots.has_unlogged && self.is_log_synced()
     }
 }

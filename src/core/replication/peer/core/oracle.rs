@@ -29,10 +29,12 @@ impl OracleAnswer {
 impl Core {
     /// What the oracle's last answer means for quorums.
     pub(crate) fn oracle(&self) -> Oracle {
-        match self.members.oracle_answer.filter(|_| self.members().voters().count() == 2) {
-            None => Oracle::Absent,
+        if self.members.oracle_answer.is_none() || self.members().voters().count() != 2 {
+            return Oracle::Absent;
+        }
+        match self.members.oracle_answer {
             Some(OracleAnswer::Yes { .. }) if self.members().is_voter(self.me()) => Oracle::Allows(self.me()),
-            Some(_) => Oracle::Denies,
+            Some(_) | None => Oracle::Denies,
         }
     }
 

@@ -65,7 +65,9 @@ impl Core {
             let txns = [committed, shown].into_iter().filter(|zxid| zxid.counter() != 0);
             self.provenance.known_committed = txns.fold(Zxid::ZERO, Zxid::max);
             self.repairs.remains = Some(remains);
-            self.await_repair((!is_resumed).then_some(RepairCause::Files), &reason);
+            // A repair that is resumed after a restart is in the history already.
+            let cause = if is_resumed { None } else { Some(RepairCause::Files) };
+            self.await_repair(cause, &reason);
         }
         self.report_repairs(now);
     }
@@ -113,7 +115,9 @@ impl Core {
     /// R4: a leader with a quorum is found, and this server is about to change its files.
     pub(crate) fn begin_repair(&mut self, now: Now) {
         let Some(RepairStage::AwaitingLeader(cause)) = self.repairs.stage else { return };
-        cause.into_iter().for_each(|cause| self.repairs.history.note(cause, now.wall));
+        if let Some(cause) = cause {
+            self.repairs.history.note(cause, now.wall);
+        }
         self.repairs.stage = Some(RepairStage::AwaitingDatabase);
         self.outbox.after_log(Output::Repair(RepairStep::Begin(self.repairs.history.clone(), self.epochs.accepted)));
     }
@@ -121,7 +125,8 @@ impl Core {
     /// R4: the leader's database has arrived, and has everything that this server knows to be committed.
     pub(crate) fn set_damaged_files_aside(&mut self) {
         if self.repairs.stage == Some(RepairStage::AwaitingDatabase) {
-            (self.repairs.stage, self.repairs.remains) = (Some(RepairStage::Installing), None);
+            self.repairs.stage = Some(RepairStage::Installing);
+            self.repairs.remains = None;
             self.outbox.after_log(Output::Repair(RepairStep::SetAside));
         }
     }
@@ -157,6 +162,9 @@ impl Core {
     pub(crate) fn committed_digest(&self) -> Option<u64> {
         let database = self.database.read();
         let applied = database.last_zxid().max(Zxid::new(self.role_status.epoch, 0));
-        (applied == self.log.committed && database.tree().options().digest).then(|| database.tree().digest())
+        if applied != self.log.committed || !database.tree().options().digest {
+            return None;
+        }
+        Some(database.tree().digest())
     }
 }

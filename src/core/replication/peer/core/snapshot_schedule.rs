@@ -18,7 +18,7 @@ use crate::wire::ids::Zxid;
 pub(super) struct SnapshotConfig {
     /// `snapCount`: a snapshot is written after a random number of txns between half of this and all of it.
     txns: Option<u64>,
-    /// `snapSizeLimitInKb`, in bytes: the same for the size of the txns; 0 is no limit.
+    /// `snapSizeLimitInKb`, in bytes: a snapshot is written once the txns take between half of this and all of it; 0 is no limit.
     bytes: Option<u64>,
 }
 
@@ -43,7 +43,9 @@ const QUIET_AFTER: Millis = Millis(1000);
 pub(super) struct SnapshotSchedule {
     config: SnapshotConfig,
     random: fastrand::Rng,
+    /// How many txns were logged since the last snapshot began.
     txns: u64,
+    /// The size of the txns that were logged since the last snapshot began.
     bytes: u64,
     txns_limit: u64,
     bytes_limit: u64,
@@ -53,7 +55,9 @@ pub(super) struct SnapshotSchedule {
     has_replayed: bool,
     /// The size of a snapshot of the current tree.
     snapshot_bytes: u64,
+    /// The value that was drawn from [`BUSY_SHARE`].
     busy_share: u64,
+    /// The value that was drawn from [`QUIET_SHARE`].
     quiet_share: u64,
     activity: LogActivity,
 }
@@ -87,8 +91,11 @@ impl SnapshotSchedule {
         Self { has_replayed: replayed_txns > 0, ..schedule }
     }
 
+    /// A snapshot has begun: counts from zero again, and draws the limits for the next one.
     pub(super) fn begun(&mut self) {
-        (self.txns, self.bytes, self.has_replayed) = (0, 0, false);
+        self.txns = 0;
+        self.bytes = 0;
+        self.has_replayed = false;
         let mut limit = |whole: u64| whole / 2 + self.random.u64(0..(whole / 2).max(1));
         self.txns_limit = limit(self.config.txns.unwrap_or(DEFAULT_TXNS));
         self.bytes_limit = limit(self.config.bytes.unwrap_or(DEFAULT_BYTES));
@@ -96,13 +103,15 @@ impl SnapshotSchedule {
             self.bytes_limit = u64::MAX;
         }
         if self.config.txns.is_none() {
-            (self.busy_share, self.quiet_share) = (self.random.u64(BUSY_SHARE), self.random.u64(QUIET_SHARE));
+            self.busy_share = self.random.u64(BUSY_SHARE);
+            self.quiet_share = self.random.u64(QUIET_SHARE);
         }
     }
 
     /// The snapshot could not be written. The log before it is large enough for the next one already.
     pub(super) const fn failed(&mut self) {
-        (self.busy_share, self.quiet_share) = (0, 0);
+        self.busy_share = 0;
+        self.quiet_share = 0;
     }
 
     /// Counts a txn. Returns whether the log file should end after it. The files of a large tree stay as small as those of a small
@@ -111,7 +120,10 @@ impl SnapshotSchedule {
         self.txns += 1;
         self.bytes += bytes;
         self.activity = LogActivity::Logging;
-        (self.txns.is_multiple_of(DEFAULT_TXNS) || self.bytes % DEFAULT_BYTES < bytes) && self.config.txns.is_none()
+        let completes_default_txns = self.txns.is_multiple_of(DEFAULT_TXNS);
+        let crosses_default_bytes = self.bytes % DEFAULT_BYTES < bytes;
+        // With `snapCount`, only a snapshot ends a file.
+        (completes_default_txns || crosses_default_bytes) && self.config.txns.is_none()
     }
 
     /// Notes how large a snapshot would be now.
@@ -143,12 +155,15 @@ impl SnapshotSchedule {
         self.has_replayed || self.bytes > self.space_limit || self.is_due_at(share)
     }
 
+    /// Whether a snapshot is due if the log has to reach `share` thousandths of the snapshot's size.
     const fn is_due_at(&self, share: u64) -> bool {
-        let has_bytes = self.bytes > self.bytes_limit;
-        (has_bytes || self.txns > self.txns_limit)
-            && (self.config.txns.is_some()
-                || has_bytes && self.config.bytes.is_some()
-                || self.bytes >= self.snapshot_bytes / 1000 * share)
+        let exceeds_bytes = self.bytes > self.bytes_limit;
+        let exceeds_txns = self.txns > self.txns_limit;
+        if !exceeds_bytes && !exceeds_txns {
+            return false;
+        }
+        let is_operators_limit = self.config.txns.is_some() || (exceeds_bytes && self.config.bytes.is_some());
+        is_operators_limit || self.bytes >= self.snapshot_bytes / 1000 * share
     }
 }
 
@@ -156,7 +171,7 @@ impl Core {
     /// A snapshot is due after `bytes` of txns at the latest.
     pub(crate) fn limit_log(&mut self, bytes: u64) {
         self.snapshots.schedule.space_limit = bytes;
-        if self.role_status.serves && self.is_free() {
+        if self.role_status.serves && self.is_disk_work_done() {
             self.begin_due_snapshot();
         }
     }
@@ -170,7 +185,7 @@ impl Core {
     /// Begins a snapshot if the database is ahead of `newest`. It needs no role: a member whose disk is full has none.
     /// Returns whether a snapshot has begun.
     pub(crate) fn snapshot_after(&mut self, newest: Zxid) -> bool {
-        if !self.keeps_log() || !self.is_free() || self.provenance.state != HistoryState::Known {
+        if !self.keeps_log() || !self.is_disk_work_done() || self.provenance.state != HistoryState::Known {
             return false;
         }
         let database = Arc::clone(&self.database);

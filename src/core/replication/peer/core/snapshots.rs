@@ -17,8 +17,9 @@ use crate::wire::ids::{LinkId, Zxid};
 /// A database that has replaced this server's, and is being written to disk.
 #[derive(Debug)]
 struct Installing {
+    /// The number of the tree walk that writes it.
     walk: u64,
-    /// The last txn in the log before that.
+    /// The last txn in the log before the database was replaced.
     logged_before: Zxid,
     /// Whether this server has kept no log so far.
     was_unlogged: bool,
@@ -28,9 +29,9 @@ struct Installing {
 #[derive(Debug)]
 pub(crate) struct Snapshots {
     pub(super) schedule: SnapshotSchedule,
-    /// The tree walk for a file.
+    /// The number of the tree walk for the file that is being written.
     file: Option<u64>,
-    /// The tree walks for learners.
+    /// The learners that are being sent a snapshot, by the number of its tree walk.
     transfers: BTreeMap<u64, LinkId>,
     installing: Option<Installing>,
     /// Set while the tree is dropped from memory: what a leader's snapshot is compared with.
@@ -125,7 +126,9 @@ impl Core {
         Some(self.write_file(start))
     }
 
-    /// The same for a database that the log does not lead to. A standalone server does not wait for space, because a restart
+    /// Begins to write a snapshot file of a database that the log does not lead to. Returns the number of its tree walk.
+    ///
+    /// A standalone server does not wait for space, because a restart
     /// brings back the database that the operator wanted to replace, and with it the service.
     fn begin_installing(&mut self) -> Option<u64> {
         let start = self.snapshots.begin_file_walk(&mut self.database.write())?;
@@ -143,7 +146,7 @@ impl Core {
     /// Begins a snapshot that the caller writes to a file.
     pub(crate) fn begin_asked(&mut self) -> Option<SnapshotStart> {
         // While the log is being truncated, the database is about to be replaced.
-        if !self.is_free() {
+        if !self.is_disk_work_done() {
             return None;
         }
         let database = Arc::clone(&self.database);
@@ -156,7 +159,9 @@ impl Core {
     /// A tree walk has ended. Returns the learner that it was for, unless the tree has been replaced.
     pub(crate) fn end_walk(&mut self, number: u64) -> Option<LinkId> {
         self.database.write().end_snapshot(number);
-        self.snapshots.file.take_if(|walk| *walk == number);
+        if self.snapshots.file == Some(number) {
+            self.snapshots.file = None;
+        }
         self.snapshots.transfers.remove(&number)
     }
 
@@ -193,7 +198,9 @@ impl Core {
     /// If this server was an observer without a log and has become a voter, it writes its database to disk. That waits until no
     /// older snapshot is being written.
     pub(crate) fn write_unlogged(&mut self, now: Now) {
-        self.snapshots.has_unlogged &= self.wants_log();
+        if !self.wants_log() {
+            self.snapshots.has_unlogged = false;
+        }
         if self.snapshots.has_unlogged && self.snapshots.file.is_none() {
             self.apply_log(now);
             let walk = self.begin_installing();
@@ -233,13 +240,16 @@ impl Core {
 
     /// Replaces the database, and drops the txns that it has not applied.
     fn install(&mut self, now: Now, load: DatabaseBuilder, history: Vec<LoggedTxn>) {
-        self.cut_held_if(|_| true);
+        self.abort_all_held();
         self.clients.forwarded = ForwardedRequests::default();
         self.log.in_flight = InFlight::default();
         self.log.last = load.last_zxid();
         self.log.history.clear();
-        history.into_iter().for_each(|(zxid, body)| self.log.history.push(zxid, body));
-        (self.snapshots.file, self.snapshots.unloaded) = (None, None);
+        for (zxid, body) in history {
+            self.log.history.push(zxid, body);
+        }
+        self.snapshots.file = None;
+        self.snapshots.unloaded = None;
         self.snapshots.transfers.clear();
         self.database.write().install(load);
         self.snapshots.schedule.resize(self.database.read().tree().snapshot_bytes());

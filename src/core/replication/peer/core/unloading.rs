@@ -14,7 +14,7 @@ impl Core {
         self.snapshots.unloaded.is_none()
     }
 
-    /// Another database is about to be loaded.
+    /// Drops the tree if it is large, because another database is about to be loaded.
     pub(crate) fn unload_large_tree(&mut self) {
         let database = self.database.read();
         let tree = database.tree();
@@ -28,19 +28,23 @@ impl Core {
         info!(bytes = tree.memory_bytes(), "dropping the tree from memory to make room for its replacement");
         self.snapshots.unloaded = Some(TopZnodes::of(tree));
         drop(database);
-        self.cut_held_if(|_| true);
+        self.abort_all_held();
         self.log.in_flight = InFlight::default();
         self.database.write().drop_tree();
     }
 
     /// Between two roles: loads a tree that was dropped in vain, once the files are at rest.
     pub(crate) fn reload_if_unloaded(&mut self) {
-        if !self.has_tree() && self.disk_work == 0 && self.is_log_synced() && !self.snapshots.is_writing_file() {
-            if !self.keeps_log() {
-                // The files of such an observer are older than its tree was, and may end with txns that were never committed.
-                (self.provenance.known_committed, self.log.committed) = (Zxid::ZERO, Zxid::ZERO);
-            }
-            self.disk_work(Output::Reload(if self.keeps_log() { self.log.last } else { Zxid(-1) }));
+        if self.has_tree() || self.disk_work > 0 || !self.is_log_synced() || self.snapshots.is_writing_file() {
+            return;
+        }
+        if self.keeps_log() {
+            self.disk_work(Output::Reload(self.log.last));
+        } else {
+            // The files of an observer without a log are older than its tree was, and may end with txns that were never committed.
+            self.provenance.known_committed = Zxid::ZERO;
+            self.log.committed = Zxid::ZERO;
+            self.disk_work(Output::Reload(Zxid(-1)));
         }
     }
 }

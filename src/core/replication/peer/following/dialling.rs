@@ -11,9 +11,9 @@ use crate::wire::ids::{LinkId, Sid};
 /// notice its election slightly later than this server.
 const ROUNDS_MAX: u32 = 12;
 /// A running machine refuses a connection at once. If an attempt has failed after more than this time, no machine has
-/// answered. On a slow network this time grows, as does the next.
+/// answered. On a slow network this time grows.
 const REFUSAL_TIME: Millis = Millis(500);
-/// How long TCP may take to connect. It covers one lost packet.
+/// How long TCP may take to connect. It covers one lost packet, and grows on a slow network.
 const CONNECT_TIMEOUT: Millis = Millis(1200);
 /// The longest wait between two rounds.
 const REDIAL_MAX: Millis = Millis(1280);
@@ -26,10 +26,13 @@ pub(super) struct Dialling {
     port: LearnerPort,
     /// The servers to try, in this order.
     candidates: Vec<Sid>,
-    /// The index of the server that is being tried, or was reached.
+    /// The index in `candidates` of the server that is being tried, or was reached.
     at: usize,
+    /// How often all candidates have failed.
     rounds: Backoff,
+    /// When the last attempt began.
     dialled_at: Instant,
+    /// When the next round begins; `None` during an attempt.
     redial_at: Option<Instant>,
     /// Until when the leader may still be waiting for a better vote.
     undecided_until: Instant,
@@ -43,7 +46,10 @@ impl Dialling {
         let wants_master = config.observer_master_port.is_some() && core.observes();
         // Any follower may be an observer master. If the leader is the only voter, there is none, and observers learn from the
         // leader.
-        let masters: Vec<_> = core.members().voters().filter(|sid| wants_master && *sid != leader).collect();
+        let mut masters = Vec::new();
+        if wants_master {
+            masters.extend(core.members().voters().filter(|sid| *sid != leader));
+        }
         let undecided_until = now.instant + 2 * core.finalize_wait();
         let mut dialling = Self {
             port: if masters.is_empty() { LearnerPort::Quorum } else { LearnerPort::ObserverMaster },
@@ -66,14 +72,16 @@ impl Dialling {
 
     pub(super) fn dial(&mut self, core: &mut Core, now: Now) -> LinkId {
         let link = core.new_link();
-        (self.dialled_at, self.redial_at) = (now.instant, None);
+        self.dialled_at = now.instant;
+        self.redial_at = None;
         core.outbox.dial_leader(link, self.target(), self.port, core.join_timeout(CONNECT_TIMEOUT));
         link
     }
 
     /// Connects again to the server that was reached.
     pub(super) fn again(&mut self, core: &mut Core, now: Now) -> LinkId {
-        (self.rounds, self.until) = (Backoff::NONE, connect_deadline(core, now));
+        self.rounds = Backoff::NONE;
+        self.until = connect_deadline(core, now);
         self.dial(core, now)
     }
 
@@ -90,26 +98,37 @@ impl Dialling {
         if self.at < self.candidates.len() {
             return Ok(Some(self.dial(core, now)));
         }
+        self.end_round(core, now)?;
+        Ok(None)
+    }
+
+    /// All candidates have failed. Schedules the next round, or gives up.
+    fn end_round(&mut self, core: &mut Core, now: Now) -> Result<(), Leave> {
         self.at = 0;
         self.rounds.fail(now.instant);
         core.random.shuffle(&mut self.candidates);
-        let config = core.quorum();
-        let (target, least) = match self.port {
-            LearnerPort::Quorum => ("the leader", Millis::ZERO),
-            LearnerPort::ObserverMaster => ("an observer master", Millis(config.observer_reconnect_ms)),
-        };
-        if self.rounds.failures() >= ROUNDS_MAX && now.instant < self.undecided_until {
+        if self.rounds.failures() < ROUNDS_MAX {
+            let config = core.quorum();
+            let wait_min = match self.port {
+                LearnerPort::Quorum => Millis::ZERO,
+                LearnerPort::ObserverMaster => Millis(config.observer_reconnect_ms),
+            };
+            let wait_max = Millis(config.connect_retry_ms).min(REDIAL_MAX);
+            let wait = self.rounds.grow(REDIAL_MIN, wait_max).max(wait_min);
+            self.redial_at = Some(now.instant + wait);
+            return Ok(());
+        }
+        if now.instant < self.undecided_until {
             // A short delay has used up the rounds early. The leader may begin to listen at any moment, and waits only for a while.
             let wait = self.rounds.excusing(ROUNDS_MAX).grow(REDIAL_MIN, REDIAL_MAX);
             self.redial_at = Some(self.undecided_until.min(now.instant + wait));
-            return Ok(None);
+            return Ok(());
         }
-        if self.rounds.failures() >= ROUNDS_MAX {
-            return Err(self.give_up(core, &format!("{target} cannot be reached")));
-        }
-        let wait = self.rounds.grow(REDIAL_MIN, Millis(config.connect_retry_ms).min(REDIAL_MAX)).max(least);
-        self.redial_at = Some(now.instant + wait);
-        Ok(None)
+        let reason = match self.port {
+            LearnerPort::Quorum => "the leader cannot be reached",
+            LearnerPort::ObserverMaster => "an observer master cannot be reached",
+        };
+        Err(self.give_up(core, reason))
     }
 
     fn give_up(&self, core: &Core, reason: &str) -> Leave {
@@ -125,7 +144,7 @@ impl Dialling {
             return Err(self.give_up(core, "the leader was not reached in time"));
         }
         let is_due = self.redial_at.is_some_and(|at| now.instant >= at);
-        Ok(is_due.then(|| self.dial(core, now)))
+        if is_due { Ok(Some(self.dial(core, now))) } else { Ok(None) }
     }
 
     /// When [`Dialling::tick`] is due.

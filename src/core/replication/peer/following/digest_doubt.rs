@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::replication::peer::core::Core;
+use crate::replication::peer::core::{Core, Upstream};
 use crate::replication::peer::leave::Outcome;
 use crate::replication::zab::{DigestMessage, Packet};
 use crate::time::{Instant, Millis, Now};
@@ -17,40 +17,44 @@ const REPEAT_INTERVAL: Millis = Millis(5000);
 pub(super) struct DigestDoubt {
     /// Whether this server is connected to the leader itself, and that is a zkd server.
     can_ask: bool,
-    /// The number of mismatches, and the last txn, when they were last checked.
+    /// The number of mismatches at the last check.
     mismatches: u64,
+    /// The last txn in the tree at the last check.
     checked: Zxid,
-    not_before: Instant,
+    /// When this server last told the leader of its doubt.
+    asked_at: Option<Instant>,
 }
 
 impl DigestDoubt {
-    pub(super) fn new(core: &Core, can_ask: bool) -> Self {
+    pub(super) fn new(core: &Core, upstream: Upstream) -> Self {
         core.config.metrics.repair.digests_differ.store(false, Relaxed);
         let database = core.database.read();
         Self {
-            can_ask,
+            can_ask: upstream == Upstream::Leader,
             mismatches: database.digests().mismatches,
             checked: database.last_zxid(),
-            not_before: Instant::ORIGIN,
+            asked_at: None,
         }
     }
 
     /// Tells the leader if digests have differed since the last time.
     pub(super) fn tick(&mut self, core: &mut Core, now: Now) {
         let database = core.database.read();
-        if now.instant < self.not_before || database.last_zxid() == self.checked {
+        let has_just_asked = self.asked_at.is_some_and(|at| now.instant < at + REPEAT_INTERVAL);
+        if has_just_asked || database.last_zxid() == self.checked {
             return;
         }
         self.checked = database.last_zxid();
         let mismatches = database.digests().mismatches;
-        let differs = std::mem::replace(&mut self.mismatches, mismatches) != mismatches;
+        let differs = mismatches != self.mismatches;
+        self.mismatches = mismatches;
         // A snapshot is compared only from the first equal digest on. That of a zkd leader is exact, so the first must be equal.
         let has_never_matched =
             database.is_fuzzy() && database.tree().options().digest && database.last_zxid() > core.role_status.since;
         drop(database);
         core.config.metrics.repair.digests_differ.store(differs, Relaxed);
         if self.can_ask && (differs || has_never_matched) {
-            self.not_before = now.instant + REPEAT_INTERVAL;
+            self.asked_at = Some(now.instant);
             core.outbox.send_to_leader(&Packet::Digest(DigestMessage::Doubt));
         }
     }
@@ -60,7 +64,9 @@ impl DigestDoubt {
 pub(super) fn digest_message(core: &mut Core, now: Now, message: DigestMessage) -> Outcome {
     match message {
         DigestMessage::Question(zxid) => {
-            if let Some(digest) = core.committed_digest().filter(|_| zxid == core.log.committed) {
+            if zxid == core.log.committed
+                && let Some(digest) = core.committed_digest()
+            {
                 core.outbox.send_to_leader(&Packet::Digest(DigestMessage::Answer(zxid, digest)));
             }
             Ok(())

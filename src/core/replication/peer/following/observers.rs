@@ -31,8 +31,8 @@ pub(crate) struct Observers {
     ping_at: Instant,
     /// What the leader can do. The observers' writes and heartbeats depend on it.
     leader: PeerFeatures,
-    /// Heartbeats of observers, each with the time of its arrival. They are answered when a later one of this server is.
-    heartbeats: VecDeque<(Instant, LinkId, Packet)>,
+    /// The observers' heartbeats, oldest first. Each is answered when the leader has answered a later one of this server.
+    heartbeats: VecDeque<PendingHeartbeat>,
     /// The sessions of which observers have heard since the last PING to the leader, with their timeouts.
     heard: BTreeMap<SessionId, SessionTimeout>,
     /// Where each session's client last connected.
@@ -43,10 +43,26 @@ pub(crate) struct Observers {
 }
 
 #[derive(Debug)]
+struct PendingHeartbeat {
+    link: LinkId,
+    arrived_at: Instant,
+    packet: Packet,
+}
+
+/// A reconfiguration that is committed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Activation {
+    pub(super) reconfig: Zxid,
+    /// The server that leads from then on.
+    pub(super) designated: i64,
+}
+
+/// Where a session's client is connected.
+#[derive(Debug)]
 struct Location {
-    /// `None` means this server.
+    /// The observer that has the client; `None` if this server has it.
     observer: Option<LinkId>,
-    /// The last cxid that has come from there.
+    /// The cxid of the client's last request there.
     cxid: Option<i32>,
 }
 
@@ -90,7 +106,9 @@ impl Observers {
 
     /// An observer has received more of its snapshot.
     pub(crate) fn snapshot_progress(&mut self, now: Now, link: LinkId) {
-        if let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < LearnerStage::Synced) {
+        if let Some(learner) = self.learners.get_mut(&link)
+            && !learner.is_synced()
+        {
             learner.heard_at = now.instant;
         }
     }
@@ -111,7 +129,7 @@ impl Observers {
     }
 
     fn reject(&mut self, core: &mut Core, rejected: impl IntoIterator<Item = Rejected>) {
-        for (link, reason) in rejected {
+        for Rejected { link, reason } in rejected {
             self.close(core, link, reason);
         }
     }
@@ -185,15 +203,17 @@ impl Observers {
         info!(observer = sid.map(|sid| sid.0), "an observer has connected");
         learner.introduce(info);
         learner.stage = LearnerStage::EpochSent;
-        if let Some(sid) = sid.filter(|_| !info.features.has_leases() && self.leader.tracks_unleased()) {
+        if let Some(sid) = sid
+            && !info.features.has_leases()
+            && self.leader.tracks_unleased()
+        {
+            // The leader does not see this observer, and has to delay the expiry of sessions for it (C7).
             core.outbox.send_to_leader(&Packet::Unleased(vec![(sid, u64::MAX)]));
         }
-        let epochs = info.features.is_zkd().then(|| core.provenance.record.epochs.clone());
-        let (zxid, configurations) = (self.epoch, vec![core.membership().of_leader().clone()]);
-        core.outbox.send_to_learner(
-            link,
-            &Packet::LeaderInfo { zxid, features: self.leader.min(PeerFeatures::V0_2), epochs, configurations },
-        );
+        let epochs = if info.features.is_zkd() { Some(core.provenance.record.epochs.clone()) } else { None };
+        let configurations = vec![core.membership().of_leader().clone()];
+        let features = self.leader.min(PeerFeatures::V0_2);
+        core.outbox.send_to_learner(link, &Packet::LeaderInfo { zxid: self.epoch, features, epochs, configurations });
     }
 
     /// Synchronises the observers that wait for it, as far as that is possible now.
@@ -205,8 +225,10 @@ impl Observers {
 
     /// Txns were applied, and these sessions have ended.
     pub(super) fn applied(&mut self, core: &mut Core, ended: &[SessionId]) {
-        ended.iter().for_each(|session| self.session_is_gone(*session));
-        if self.learners.values().any(|learner| matches!(learner.stage, LearnerStage::Unsynced(_))) {
+        for session in ended {
+            self.session_is_gone(*session);
+        }
+        if self.learners.values().any(LearnerHandler::awaits_sync) {
             self.synchronise(core);
         }
     }
@@ -220,8 +242,8 @@ impl Observers {
 
     /// The leader has answered the heartbeat that this server sent at `sent_at`.
     pub(super) fn answer_heartbeats(&mut self, core: &mut Core, sent_at: Instant) {
-        while let Some((_, link, heartbeat)) = self.heartbeats.pop_front_if(|(arrived_at, ..)| *arrived_at < sent_at) {
-            core.outbox.send_to_learner(link, &heartbeat);
+        while let Some(heartbeat) = self.heartbeats.pop_front_if(|heartbeat| heartbeat.arrived_at < sent_at) {
+            core.outbox.send_to_learner(heartbeat.link, &heartbeat.packet);
         }
     }
 
@@ -242,7 +264,9 @@ impl Observers {
         match packet {
             Packet::Request(_) if core.stopping => {}
             Packet::Request(request) => self.forward(core, link, request),
-            Packet::Heartbeat(_) if self.leader.has_leases() => self.heartbeats.push_back((now.instant, link, packet)),
+            Packet::Heartbeat(_) if self.leader.has_leases() => {
+                self.heartbeats.push_back(PendingHeartbeat { link, arrived_at: now.instant, packet });
+            }
             Packet::LastWrites => core.outbox.send_to_learner(link, &packet),
             Packet::Cards(_) | Packet::Move(MoveMessage::Request(_)) if self.leader.has_cards() => {
                 core.outbox.send_to_leader(&packet)
@@ -258,7 +282,7 @@ impl Observers {
             OpCode::SYNC => {
                 // An observer that resumes its clients relies on the leader knowing of them when the sync is answered.
                 if !self.heard.is_empty() {
-                    core.outbox.report_sessions(core.log.last, self.heard().into_iter().collect());
+                    core.outbox.report_sessions(core.log.last, self.take_active_sessions().into_iter().collect());
                 }
                 core.clients.forwarded.push_relayed(link);
                 request
@@ -288,10 +312,11 @@ impl Observers {
             return false;
         }
         let location = self.locations.entry(session).or_insert_with(|| Location::new(from));
-        if location.observer == from {
-            location.cxid = Some(cxid);
+        if location.observer != from {
+            return true;
         }
-        location.observer != from
+        location.cxid = Some(cxid);
+        false
     }
 
     /// A session's client has connected to this server.
@@ -313,26 +338,29 @@ impl Observers {
     }
 
     /// Takes the sessions of which observers have heard since the last call.
-    pub(super) fn heard(&mut self) -> BTreeMap<SessionId, SessionTimeout> {
+    pub(super) fn take_active_sessions(&mut self) -> BTreeMap<SessionId, SessionTimeout> {
         std::mem::take(&mut self.heard)
     }
 
-    /// Sends observers the newly committed txns, before they are applied. `activates` is a reconfiguration among them, and the
-    /// server that leads from then on.
-    pub(super) fn pass_on(&mut self, core: &mut Core, activates: Option<(Zxid, i64)>) {
-        let (passed_on, committed) = (self.passed_on, core.log.committed);
+    /// Sends observers the newly committed txns, before they are applied. `activation` is a reconfiguration among them.
+    pub(super) fn pass_on(&mut self, core: &mut Core, activation: Option<Activation>) {
+        let passed_on = self.passed_on;
+        let committed = core.log.committed;
         if self.learners.is_empty() || committed <= passed_on {
             return;
         }
         let txns = core.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= passed_on);
         for (zxid, txn) in txns.take_while(|(zxid, _)| *zxid <= committed) {
             let txn = txn.clone();
-            let packet = match activates {
-                Some((reconfig, designated)) if reconfig == zxid => Packet::InformAndActivate { zxid, designated, txn },
+            let packet = match activation {
+                Some(Activation { reconfig, designated }) if reconfig == zxid => {
+                    Packet::InformAndActivate { zxid, designated, txn }
+                }
                 Some(_) | None => Packet::Inform { zxid, txn },
             };
-            let told = self.learners.values().filter(|learner| learner.is_forwarded_to());
-            told.for_each(|learner| core.outbox.send_to_learner(learner.link, &packet));
+            for learner in self.learners.values().filter(|learner| learner.is_forwarded_to()) {
+                core.outbox.send_to_learner(learner.link, &packet);
+            }
             self.passed_on = zxid;
         }
     }
@@ -344,7 +372,9 @@ impl Observers {
         self.ping_at = now.instant + core.heartbeat_interval();
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {
-            late.extend(learner.late(core, now.instant).map(|reason| (*link, reason)));
+            if let Some(reason) = learner.why_late(core, now.instant) {
+                late.push(Rejected { link: *link, reason });
+            }
             if learner.is_forwarded_to() {
                 core.outbox.send_to_learner(*link, &Packet::Ping(self.passed_on));
             }
@@ -354,6 +384,6 @@ impl Observers {
 
     /// When [`Observers::tick`] is due.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        (!self.learners.is_empty()).then_some(self.ping_at)
+        if self.learners.is_empty() { None } else { Some(self.ping_at) }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::digest_doubt::{DigestDoubt, digest_message};
-use super::observers::Observers;
+use super::observers::{Activation, Observers};
 use super::synchronisation::check_txn;
 use super::{Learner, LearnerPhase};
 use crate::database::pipeline::{ClientConnection, Origin, SessionRequest, SyncOutcome, WriteRequest};
@@ -35,37 +35,37 @@ pub(super) struct Serving {
     pub(super) observers: Option<Observers>,
     /// What the leader can do. With leases, it also sends something several times in `peerTimeoutMs`.
     pub(super) leader: PeerFeatures,
-    /// When the sync was sent after which the held clients are served again.
+    /// When the sync was sent whose response lets this server resume its held clients; `None` unless it waits for that.
     barrier_sent_at: Option<Instant>,
     /// The last txn that the leader has named in EXPIRING. Observers that learn from this server get no lease before its commit.
     last_expiry: Zxid,
     digest_doubt: DigestDoubt,
     /// When this server tells the leader next that it is there, even while its disk is behind and it reads no pings.
-    speak_at: Instant,
+    heartbeat_at: Instant,
 }
 
 impl Serving {
-    pub(super) fn begin(
-        core: &mut Core,
-        now: Now,
-        epoch: Epoch,
-        acknowledges: bool,
-        leader: PeerFeatures,
-        is_direct: bool,
-    ) -> Self {
-        let upstream = match (leader.has_leases(), is_direct) {
-            (false, _) => Upstream::Older { reached_at: now.instant },
-            (true, false) => Upstream::ObserverMaster,
-            (true, true) => Upstream::Leader,
+    /// Begins to serve in `epoch`, as the last phase of `learner`.
+    pub(super) fn begin(core: &mut Core, now: Now, epoch: Epoch, learner: &Learner) -> Self {
+        let leader = learner.features;
+        let upstream = if !leader.has_leases() {
+            Upstream::WithoutLeases { reached_at: now.instant }
+        } else if learner.dialling.target() == learner.leader {
+            Upstream::Leader
+        } else {
+            Upstream::ObserverMaster
         };
+        // With leases, no activity is confirmed yet. Without them, none needs to be.
         core.database.read().confirm(if leader.has_leases() { Some(Instant::ORIGIN) } else { None });
         core.fit_data_limit_to_tree();
-        for packet in [core.data_limits(), core.known_cards()].iter().flatten().filter(|_| leader.has_cards()) {
-            core.outbox.send_to_leader(packet);
+        if leader.has_cards() {
+            for packet in [core.data_limits(), core.known_cards()].iter().flatten() {
+                core.outbox.send_to_leader(packet);
+            }
         }
         Self {
             epoch,
-            acknowledges,
+            acknowledges: !learner.is_observer,
             pending: VecDeque::new(),
             leader_flushed: Zxid::ZERO,
             clients: Clients::new(core, upstream),
@@ -73,8 +73,8 @@ impl Serving {
             leader,
             barrier_sent_at: None,
             last_expiry: Zxid::ZERO,
-            digest_doubt: DigestDoubt::new(core, upstream == Upstream::Leader),
-            speak_at: now.instant + core.heartbeat_interval(),
+            digest_doubt: DigestDoubt::new(core, upstream),
+            heartbeat_at: now.instant + core.heartbeat_interval(),
         }
     }
 
@@ -136,7 +136,8 @@ impl Serving {
 
     /// Applies what is committed, and sends the responses to clients.
     pub(super) fn apply(&mut self, core: &mut Core, now: Now) {
-        // An observer that got ahead of the leader could not move to it.
+        // A txn that the leader and this follower have flushed is committed (P1). An observer master waits for COMMIT all the same:
+        // an observer that got ahead of the leader could not move to it.
         let on_both = self.leader_flushed.min(core.log.durable.zxid());
         if on_both > core.log.committed && self.observers.is_none() {
             core.commit(on_both);
@@ -151,22 +152,24 @@ impl Serving {
     }
 
     /// Tells the observers that learn from this server what is committed, before it is applied.
-    fn pass_on(&mut self, core: &mut Core, activates: Option<(Zxid, i64)>) {
+    fn pass_on(&mut self, core: &mut Core, activation: Option<Activation>) {
         if let Some(observers) = &mut self.observers {
-            observers.pass_on(core, activates);
+            observers.pass_on(core, activation);
         }
     }
 
     /// Tells the leader that this server is there, and which sessions it has heard of.
     fn send_pong(&mut self, core: &mut Core, now: Now, zxid: Zxid) {
-        self.speak_at = now.instant + core.heartbeat_interval();
+        self.heartbeat_at = now.instant + core.heartbeat_interval();
         self.digest_doubt.tick(core, now);
-        let mut sessions = self.clients.heard(core, now);
-        sessions.extend(self.observers.iter_mut().flat_map(Observers::heard));
+        let mut sessions = self.clients.take_active_sessions(core, now);
+        if let Some(observers) = &mut self.observers {
+            sessions.extend(observers.take_active_sessions());
+        }
         core.outbox.report_sessions(zxid, sessions);
         if self.leader.has_leases() {
             core.outbox.send_to_leader(&Packet::Heartbeat(now.instant.as_millis()));
-            core.cut_unleased(now);
+            core.abort_if_lease_ends(now);
         }
     }
 
@@ -177,7 +180,9 @@ impl Serving {
         let sent_at = sent_at.min(now.instant);
         core.detector.note_round_trip(sent_at, now, &core.pauses);
         core.database.read().confirm(Some(sent_at));
-        if let Some(observers) = self.observers.as_mut().filter(|_| self.last_expiry <= core.log.committed) {
+        if self.last_expiry <= core.log.committed
+            && let Some(observers) = &mut self.observers
+        {
             observers.answer_heartbeats(core, sent_at);
         }
     }
@@ -186,9 +191,7 @@ impl Serving {
     pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) {
         core.outbox.expect_requests(&requests);
         for request in requests {
-            if core.stopping
-                || self.observers.as_mut().is_some_and(|all| all.has_moved(core, request.session, request.xid, None))
-            {
+            if core.stopping || self.has_moved_to_observer(core, &request) {
                 core.outbox.drop_request(&request.connection);
             } else {
                 self.clients.write(core, now, request);
@@ -196,12 +199,17 @@ impl Serving {
         }
     }
 
+    fn has_moved_to_observer(&mut self, core: &Core, request: &WriteRequest) -> bool {
+        let Some(observers) = &mut self.observers else { return false };
+        observers.has_moved(core, request.session, request.xid, None)
+    }
+
     /// Sends a sync for the held clients. Its response follows every txn that their earlier requests have caused, and confirms
     /// their sessions as a heartbeat does (rule C3 of docs/replication.md).
     pub(super) fn begin_resumption(&mut self, core: &mut Core, now: Now) {
         self.clients.take_held(core);
         if !core.clients.held.is_empty() {
-            let sessions = self.clients.heard(core, now);
+            let sessions = self.clients.take_active_sessions(core, now);
             core.outbox.report_sessions(core.log.last, sessions);
             core.outbox.send_to_leader(&Packet::Request(LearnerRequest::barrier()));
             self.barrier_sent_at = Some(now.instant);
@@ -249,7 +257,7 @@ impl Serving {
         request: &SessionRequest,
     ) {
         let asks_leader = self.clients.connect(core, now, connection, request);
-        if let (true, Some(observers)) = (asks_leader, &mut self.observers) {
+        if asks_leader && let Some(observers) = &mut self.observers {
             observers.session_is_here(request.session);
         }
     }
@@ -259,21 +267,21 @@ impl Serving {
         if let Some(observers) = &mut self.observers {
             observers.tick(core, now);
         }
-        if self.speaks() && now.instant >= self.speak_at {
+        if self.sends_heartbeats() && now.instant >= self.heartbeat_at {
             self.send_pong(core, now, core.log.last);
         }
     }
 
     /// Whether this server sends packets without being pinged.
-    fn speaks(&self) -> bool {
+    fn sends_heartbeats(&self) -> bool {
         self.acknowledges || self.leader.has_leases()
     }
 
     /// When [`Serving::tick`] is due.
     pub(super) fn next_deadline(&self, core: &Core) -> Option<Instant> {
         let observers = self.observers.as_ref().and_then(Observers::next_deadline);
-        let speaks = self.speaks().then_some(self.speak_at);
-        [observers, self.clients.next_deadline(core), speaks].into_iter().flatten().min()
+        let heartbeat = if self.sends_heartbeats() { Some(self.heartbeat_at) } else { None };
+        [observers, self.clients.next_deadline(core), heartbeat].into_iter().flatten().min()
     }
 }
 
@@ -316,7 +324,9 @@ impl Learner {
         match packet {
             Packet::Proposal { zxid, txn } => {
                 received.proposals += 1;
-                received.ages.extend(txn_age(now, &txn).map(|age| age.0));
+                if let Some(age) = txn_age(now, &txn) {
+                    received.ages.add(age.0);
+                }
                 serving.check_order(core, zxid)?;
                 check_txn(core, &txn, zxid)?;
                 serving.log(core, zxid, txn);
@@ -329,7 +339,7 @@ impl Learner {
             }
             Packet::CommitAndActivate { zxid, designated } => {
                 serving.commit(core, zxid)?;
-                serving.pass_on(core, Some((zxid, designated)));
+                serving.pass_on(core, Some(Activation { reconfig: zxid, designated }));
                 serving.apply(core, now);
                 self.stay(core, designated)?;
             }
@@ -372,13 +382,17 @@ impl Learner {
             }
             Packet::Cards(ref cards) => {
                 core.learn_cards(cards, cards.len());
-                serving.observers.iter().for_each(|observers| observers.send_cards(core, &packet));
+                if let Some(observers) = &serving.observers {
+                    observers.send_cards(core, &packet);
+                }
             }
             Packet::Move(MoveMessage::Verdict(request, successor)) if request.asker == core.me() => {
                 core.report_verdict(request, successor);
             }
             Packet::Move(MoveMessage::Verdict(request, _)) => {
-                serving.observers.iter().for_each(|observers| observers.send_to(core, request.asker, &packet));
+                if let Some(observers) = &serving.observers {
+                    observers.send_to(core, request.asker, &packet);
+                }
             }
             other => debug!(?other, "ignored"),
         }

@@ -39,7 +39,7 @@ pub(super) struct Synchronisation {
     pub(super) committed_at_new_leader: Zxid,
     /// The last txn in the leader's snapshot, if it has sent one.
     snapshot: Option<Zxid>,
-    /// The leader from the last reconfiguration on that was committed meanwhile.
+    /// The leader that the last reconfiguration names, if one was committed during the synchronisation.
     designated: Option<i64>,
     /// Without `reconfigEnabled`: the leader's static configuration.
     leader_members: Option<Ensemble>,
@@ -58,6 +58,14 @@ pub(super) enum SyncStep {
     Joining,
     /// NEWLEADER was acknowledged. Until UPTODATE.
     Joined,
+}
+
+/// The result of truncating the log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Truncation {
+    Done,
+    /// The files on disk do not allow the log to end at the requested txn.
+    Impossible,
 }
 
 impl Synchronisation {
@@ -99,8 +107,13 @@ impl Synchronisation {
             return self.epoch.configurations.clone();
         }
         let earlier = &core.provenance.record.configurations;
-        let is_new = |members: &&Ensemble| !earlier.iter().any(|known| known.same_quorums(members));
-        earlier.iter().chain(self.leader_members.as_ref().filter(is_new)).cloned().collect()
+        let mut configurations = earlier.clone();
+        if let Some(members) = &self.leader_members
+            && !earlier.iter().any(|known| known.same_quorums(members))
+        {
+            configurations.push(members.clone());
+        }
+        configurations
     }
 
     /// Whether this server has acknowledged NEWLEADER.
@@ -149,12 +162,13 @@ impl Synchronisation {
 
     /// The epochs of the history that this server has now. An Apache leader tells none, so only its own epoch can be added.
     fn epochs(&self, core: &Core) -> EpochHistory {
-        self.epoch.history.clone().unwrap_or_else(|| {
-            let mut epochs = core.provenance.record.epochs.clone();
-            let before = Zxid(self.epoch.zxid().0 - 1);
-            epochs.begin(EpochStart { epoch: self.epoch.number, after: core.log.last.min(before), mark: 0 });
-            epochs
-        })
+        if let Some(of_leader) = &self.epoch.history {
+            return of_leader.clone();
+        }
+        let mut epochs = core.provenance.record.epochs.clone();
+        let before_epoch = Zxid(self.epoch.zxid().0 - 1);
+        epochs.begin(EpochStart { epoch: self.epoch.number, after: core.log.last.min(before_epoch), mark: 0 });
+        epochs
     }
 
     /// An epoch is on disk as current. If this server was waiting for that, it acknowledges NEWLEADER and returns true. The ACK
@@ -183,7 +197,8 @@ impl Synchronisation {
         match Ensemble::parse(&String::from_utf8_lossy(config)) {
             Ok(members) if core.reconfigures() => {
                 let begins_with = self.last.max(self.epoch.zxid());
-                core.rewrite_members(Some(members).filter(|members| members.zxid() <= begins_with));
+                let is_in_history = members.zxid() <= begins_with;
+                core.rewrite_members(if is_in_history { Some(members) } else { None });
                 Ok(())
             }
             Ok(members) => {
@@ -236,7 +251,12 @@ impl Learner {
     }
 
     /// The log was truncated, or that was not possible.
-    pub(in crate::replication::peer) fn truncated(&mut self, core: &mut Core, now: Now, is_truncated: bool) -> Outcome {
+    pub(in crate::replication::peer) fn truncated(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        truncation: Truncation,
+    ) -> Outcome {
         let LearnerPhase::Truncating(synchronisation) = &mut self.phase else { return Ok(()) };
         if synchronisation.is_undoing {
             return self.ask_for_snapshot(
@@ -245,7 +265,7 @@ impl Learner {
                 "the leader's transactions do not give the digests that they carry",
             );
         }
-        if !is_truncated {
+        if truncation == Truncation::Impossible {
             return self.ask_for_snapshot(
                 core,
                 now,
@@ -357,17 +377,17 @@ impl Learner {
         core.outbox.begin_to_serve();
         Event::Follows { leader: self.leader.0, epoch: epoch.number, observer: self.is_observer }.report();
         let began_with = core.log.last.max(epoch.zxid());
-        let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(self.leader, next));
+        let stays_leader = core.membership().proposed().is_none_or(|next| core.stays_leader(self.leader, next));
         core.commit(began_with);
         core.note_leader(now, self.leader);
         // The epoch is established, so its leader's configuration alone is enough from now on.
-        core.write_record(
-            epochs,
-            leader_members.map_or_else(|| core.provenance.record.configurations.clone(), |members| vec![members]),
-        );
+        let configurations = match leader_members {
+            Some(members) => vec![members],
+            None => core.provenance.record.configurations.clone(),
+        };
+        core.write_record(epochs, configurations);
         core.publish_members(now);
-        let is_direct = self.dialling.target() == self.leader;
-        let mut serving = Serving::begin(core, now, epoch.number, !self.is_observer, self.features, is_direct);
+        let mut serving = Serving::begin(core, now, epoch.number, self);
         for (zxid, txn) in received {
             serving.log(core, zxid, txn);
             // Members are active before the next ones are proposed.
@@ -392,7 +412,7 @@ impl Learner {
         self.phase = LearnerPhase::Serving(Box::new(serving));
         match designated {
             Some(designated) => self.stay(core, designated),
-            None if leads_on && self.is_observer == core.observes() => Ok(()),
+            None if stays_leader && self.is_observer == core.observes() => Ok(()),
             None => Err(Leave::because("the leader's configuration changes the role of the leader or of this server")),
         }
     }
@@ -400,7 +420,8 @@ impl Learner {
     /// Members have changed, and `designated` leads from now on. If that is another server, or this server has another role
     /// now, it leaves the leader, and goes to the new one without an election (election.md 10).
     pub(super) fn stay(&self, core: &Core, designated: i64) -> Outcome {
-        if designated == self.leader.0 && self.is_observer == core.observes() || !core.reconfigures() {
+        let has_same_roles = designated == self.leader.0 && self.is_observer == core.observes();
+        if has_same_roles || !core.reconfigures() {
             return Ok(());
         }
         match Sid::new(designated) {
@@ -410,8 +431,8 @@ impl Learner {
     }
 }
 
-/// A txn that does not decode must not get into the log (zab.md 12.2). Nor must a reconfiguration whose quorums this server
-/// could not evaluate.
+/// Checks a txn of the leader. One that does not decode must not get into the log (zab.md 12.2). Nor must a reconfiguration
+/// whose quorums this server could not evaluate.
 pub(super) fn check_txn(core: &mut Core, txn: &[u8], zxid: Zxid) -> Outcome {
     match crate::wire::txn::LogEntry::decode(txn) {
         Ok(entry) if entry.header.zxid == zxid => {}

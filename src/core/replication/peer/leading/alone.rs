@@ -4,7 +4,7 @@ use super::Leader;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::Outcome;
 use crate::replication::zab::Oracle;
-use crate::time::{Instant, Now};
+use crate::time::Now;
 use crate::wire::ids::LinkId;
 
 impl Leader {
@@ -33,7 +33,7 @@ impl Leader {
 
     /// The oracle has changed its answer: the quorum that this leader waits for may be complete, or its quorum may be lost.
     pub(in crate::replication::peer) fn oracle_changed(&mut self, core: &mut Core, now: Now) -> Outcome {
-        self.check_quorum_at(Instant::ORIGIN);
+        self.check_quorum_at_once();
         self.try_agree(core, now);
         self.try_join(core, now);
         self.try_begin(core, now)

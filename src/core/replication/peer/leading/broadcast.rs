@@ -8,7 +8,7 @@ use super::{Leader, LeaderPhase};
 use crate::events::Event;
 use crate::metrics::{AdvancedSummary, Counter};
 use crate::replication::peer::core::Core;
-use crate::replication::peer::learner_handler::LearnerStage;
+use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage};
 use crate::replication::peer::learner_sync::sample_syncs;
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::succession::designated_leader;
@@ -25,9 +25,9 @@ const LATENCIES: &[AdvancedSummary] = &[AdvancedSummary::propagation_latency, Ad
 pub(super) struct Broadcast {
     pub(super) epoch: NewEpoch,
     pub(super) coordinator: WriteCoordinator,
-    /// When it began.
+    /// When the epoch began.
     pub(super) since: Instant,
-    /// The sessions with ephemerals that have not been active since then.
+    /// The sessions with ephemerals that have not been active in this epoch.
     pub(super) unheard: Vec<SessionId>,
     /// Proposals up to here have been sent to the followers.
     pub(super) proposed: Zxid,
@@ -43,7 +43,7 @@ pub(super) struct Broadcast {
 struct Replaced {
     /// The next leader, if this one could choose it.
     successor: Option<Sid>,
-    /// How long this leader waits for its followers to leave.
+    /// Until when this leader waits for its followers to leave.
     until: Instant,
 }
 
@@ -59,9 +59,9 @@ impl Broadcast {
         Event::Leads { epoch: epoch.number }.report();
         // This may complete a reconfiguration of the last leader, and the new members may not include this server as a voter.
         // The others see that at UPTODATE, and hold an election.
-        let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(core.me(), next));
+        let stays_leader = core.membership().proposed().is_none_or(|next| core.stays_leader(core.me(), next));
         let until = now.instant + core.sync_limit();
-        let replaced = (!leads_on).then_some(Replaced { successor: None, until });
+        let replaced = if stays_leader { None } else { Some(Replaced { successor: None, until }) };
         core.commit(zxid);
         core.publish_members(now);
         Self {
@@ -108,18 +108,34 @@ impl Leader {
     /// The caller commits afterwards.
     pub(super) fn ack(&mut self, core: &mut Core, now: Now, link: LinkId, zxid: Zxid) -> Outcome {
         let Some(epoch) = self.phase.epoch().map(NewEpoch::zxid) else { return Ok(()) };
-        let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
-        if zxid != epoch {
-            if zxid.epoch() == epoch.epoch() && zxid <= core.log.last {
-                learner.acked = learner.acked.max(zxid);
-                learner.sid.into_iter().for_each(|sid| core.observe_ack(now, sid, zxid));
-                if let Some(sid) = learner.follower().filter(|_| learner.is_synced()) {
-                    self.acks.note(sid, learner.acked);
-                }
-            }
-            return Ok(());
+        if zxid == epoch {
+            return self.new_leader_acknowledged(core, now, link);
         }
-        if learner.stage > LearnerStage::NewLeaderSent {
+        let is_proposal = zxid.epoch() == epoch.epoch() && zxid <= core.log.last;
+        if is_proposal {
+            self.proposal_acknowledged(core, now, link, zxid);
+        }
+        Ok(())
+    }
+
+    fn proposal_acknowledged(&mut self, core: &Core, now: Now, link: LinkId, zxid: Zxid) {
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        learner.acked = learner.acked.max(zxid);
+        if let Some(sid) = learner.sid {
+            core.observe_ack(now, sid, zxid);
+        }
+        // Until it has acknowledged NEWLEADER, a follower may lack the history before this txn.
+        if learner.is_synced()
+            && let Some(sid) = learner.follower()
+        {
+            self.acks.note(sid, learner.acked);
+        }
+    }
+
+    fn new_leader_acknowledged(&mut self, core: &mut Core, now: Now, link: LinkId) -> Outcome {
+        let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
+        if learner.is_synced() {
+            // This is the ACK of UPTODATE, which has the same zxid.
             return Ok(());
         }
         learner.stage = LearnerStage::Synced;
@@ -128,8 +144,11 @@ impl Leader {
             learner.acked = learner.acked.max(learner.synced_upto);
         }
         Event::MemberJoined { server: learner.sid.map(|sid| sid.0), observer: learner.is_observer() }.report();
-        let (follower, method) = (learner.follower(), learner.synced_by);
-        if let Some(sid) = follower.filter(|_| learner.acked > Zxid::ZERO) {
+        let follower = learner.follower();
+        let method = learner.synced_by;
+        if let Some(sid) = follower
+            && learner.acked > Zxid::ZERO
+        {
             self.acks.note(sid, learner.acked);
         }
         sample_syncs(&self.learners, core, method);
@@ -150,8 +169,8 @@ impl Leader {
         if core.log.last <= broadcast.proposed {
             return;
         }
-        let mut new: Vec<_> =
-            core.log.in_flight.txns().rev().take_while(|(zxid, _)| *zxid > broadcast.proposed).collect();
+        let newest_first = core.log.in_flight.txns().rev();
+        let mut new: Vec<_> = newest_first.take_while(|(zxid, _)| *zxid > broadcast.proposed).collect();
         new.reverse();
         for follower in self.learners.values().filter(|learner| learner.is_forwarded_to() && !learner.is_observer()) {
             core.outbox.propose_to_learner(follower.link, &new, core.log.in_flight.len());
@@ -164,15 +183,16 @@ impl Leader {
     pub(super) fn commit(&mut self, core: &mut Core, now: Now) {
         self.send_proposals(core);
         while self.takes_writes()
-            && let Some(upto) = self.committable(core).filter(|upto| *upto > core.log.committed)
+            && let Some(upto) = self.committable(core)
+            && upto > core.log.committed
         {
             assert!(upto <= core.log.last, "{upto} is committed, and the last proposal is {}", core.log.last);
-            match core.membership().pending().filter(|reconfig| *reconfig <= upto) {
-                Some(reconfig) => {
+            match core.membership().pending() {
+                Some(reconfig) if reconfig <= upto => {
                     self.commit_upto(core, Zxid(reconfig.0 - 1));
                     self.commit_reconfig(core, now, reconfig);
                 }
-                None => self.commit_upto(core, upto),
+                Some(_) | None => self.commit_upto(core, upto),
             }
         }
     }
@@ -190,7 +210,8 @@ impl Leader {
     /// this leader, and then it steps down. The next leader commits the txns after the reconfiguration.
     fn commit_reconfig(&mut self, core: &mut Core, now: Now, reconfig: Zxid) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        let (Some(next), me) = (core.membership().proposed(), core.me()) else { return };
+        let Some(next) = core.membership().proposed() else { return };
+        let me = core.me();
         let mut leader = me;
         if !core.stays_leader(me, next) {
             let successor = designated_leader(&self.learners, core, next);
@@ -213,10 +234,10 @@ impl Leader {
         commit: impl Fn(Zxid) -> Packet,
         inform: impl Fn(Zxid, Bytes) -> Packet,
     ) {
-        let (committed, mut count) = (core.log.committed, 0);
-        for (zxid, txn) in
-            core.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= committed).take_while(|(zxid, _)| *zxid <= upto)
-        {
+        let committed = core.log.committed;
+        let uncommitted = core.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= committed);
+        let mut count = 0;
+        for (zxid, txn) in uncommitted.take_while(|(zxid, _)| *zxid <= upto) {
             count += 1;
             // A learner matches what comes back with its requests in order, so SYNC has its place between two txns.
             while let Some(link) = self.confirmation.pop_sync_before(zxid) {
@@ -238,7 +259,7 @@ impl Leader {
     pub(in crate::replication::peer) fn apply(&mut self, core: &mut Core, now: Now) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
         broadcast.coordinator.apply(core, now, LATENCIES);
-        if self.learners.values().any(|learner| matches!(learner.stage, LearnerStage::Unsynced(_))) {
+        if self.learners.values().any(LearnerHandler::awaits_sync) {
             self.synchronise_waiting(core);
         }
         self.poll_digests(core, now);
@@ -246,7 +267,14 @@ impl Leader {
 
     /// Sets the time of the next [`Leader::check_quorum`].
     pub(super) fn check_quorum_at(&mut self, at: Instant) {
-        self.broadcast_mut().into_iter().for_each(|broadcast| broadcast.check_at = at);
+        if let Some(broadcast) = self.broadcast_mut() {
+            broadcast.check_at = at;
+        }
+    }
+
+    /// Makes [`Leader::check_quorum`] due with the next tick.
+    pub(super) fn check_quorum_at_once(&mut self) {
+        self.check_quorum_at(Instant::ORIGIN);
     }
 
     /// Ends the role if no quorum follows any more (EN-14). A leader that was replaced waits for that, and for a limited time.
@@ -256,14 +284,15 @@ impl Leader {
             return Ok(());
         }
         broadcast.check_at = now.instant + core.config.settings.tick();
-        let (replaced, has_handed_over) = (broadcast.replaced, matches!(broadcast.transfer, Transfer::Ended));
+        let replaced = broadcast.replaced;
+        let has_handed_over = matches!(broadcast.transfer, Transfer::Ended);
         let followers = self.followers(core, now);
         let has_quorum = core.quorums().is_quorum(|sid| sid == core.me() || followers.contains(&sid));
         // Apache servers are not told of a hand-over, so they stay until this leader closes their connections.
-        let is_awaited =
-            !has_handed_over || self.learners.values().any(|one| one.features.is_zkd() && one.is_serving());
+        let has_zkd_learner = self.learners.values().any(|learner| learner.features.is_zkd() && learner.is_serving());
+        let awaits_learners = !has_handed_over || has_zkd_learner;
         match replaced {
-            Some(Replaced { until, .. }) if has_quorum && is_awaited && now.instant < until => Ok(()),
+            Some(Replaced { until, .. }) if has_quorum && awaits_learners && now.instant < until => Ok(()),
             Some(Replaced { successor: Some(next), .. }) if has_handed_over => {
                 Err(Leave::to(next, None, "it has handed over to"))
             }

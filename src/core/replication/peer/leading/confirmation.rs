@@ -13,7 +13,7 @@ use crate::replication::zab::{Oracle, Packet};
 use crate::time::{Instant, Now, SessionTimeout};
 use crate::wire::ids::{LinkId, SessionId, Sid, Zxid};
 
-/// A round's number is at least this multiple of the time at which it began, ms. So the number tells that time.
+/// A round's number is at least its start time in milliseconds, multiplied by this. So the number tells when the round began.
 const ROUNDS_PER_MS: u64 = 1024;
 
 /// When a round began.
@@ -31,12 +31,29 @@ pub(super) struct Confirmation {
     /// Whether a round is to begin at the end of this input.
     is_wanted: bool,
     /// Whether a quorum may have answered a later round than `confirmed`.
-    has_news: bool,
-    syncs: VecDeque<(SyncBarrier, LinkId)>,
-    /// Responses that grant leases, each with its round.
-    leases: VecDeque<(u64, LinkId, Packet)>,
-    /// The responses that also wait for a commit: of an expiry, of a claim, or of the barrier of rule C7.
-    after_expiry: BTreeMap<Zxid, Vec<(LinkId, Packet)>>,
+    has_new_answers: bool,
+    /// The SYNC requests of learners, oldest first.
+    syncs: VecDeque<PendingSync>,
+    /// The responses that grant leases and wait for a round, oldest first.
+    leases: VecDeque<PendingLease>,
+    /// The responses whose round is confirmed, by the txn whose commit they still wait for.
+    after_commit: BTreeMap<Zxid, Vec<PendingLease>>,
+}
+
+/// A learner's SYNC request that has no response yet.
+#[derive(Debug)]
+struct PendingSync {
+    link: LinkId,
+    barrier: SyncBarrier,
+}
+
+/// A response that tells a learner that its sessions are alive, and has not been sent yet.
+#[derive(Debug)]
+struct PendingLease {
+    link: LinkId,
+    /// The round that a quorum has to answer first.
+    round: u64,
+    response: Packet,
 }
 
 impl Confirmation {
@@ -66,18 +83,18 @@ impl Confirmation {
 
     /// The last proposal before the oldest sync that this learner waits for.
     pub(super) fn next_sync_of(&self, link: LinkId) -> Option<Zxid> {
-        self.syncs.iter().find(|(_, of)| *of == link).map(|(barrier, _)| barrier.after)
+        self.syncs.iter().find(|sync| sync.link == link).map(|sync| sync.barrier.after)
     }
 
     /// Takes the learner of the oldest sync, if that arrived before this txn was proposed. The txn is about to be committed,
     /// which confirms the leader as well as a round does.
     pub(super) fn pop_sync_before(&mut self, zxid: Zxid) -> Option<LinkId> {
-        self.syncs.pop_front_if(|(barrier, _)| barrier.after < zxid).map(|(_, link)| link)
+        self.syncs.pop_front_if(|sync| sync.barrier.after < zxid).map(|sync| sync.link)
     }
 }
 
 impl Leader {
-    /// The round that a request which has just come from this learner needs. None if the learner and this leader are a quorum:
+    /// The round that a request which has just come from this learner needs. It is 0 if the learner and this leader are a quorum:
     /// the request shows that the learner still followed when it was sent.
     fn round_for(&mut self, core: &Core, link: LinkId) -> u64 {
         let asker = self.learners.get(&link).and_then(LearnerHandler::follower);
@@ -88,13 +105,13 @@ impl Leader {
     /// A learner's client wants to see everything that has been proposed so far.
     pub(super) fn sync(&mut self, core: &Core, link: LinkId) {
         let barrier = core.sync_barrier(self.round_for(core, link));
-        self.confirmation.syncs.push_back((barrier, link));
+        self.confirmation.syncs.push_back(PendingSync { link, barrier });
     }
 
     /// Sends a response that tells a learner that its sessions are alive.
     pub(super) fn send_confirmed(&mut self, core: &Core, link: LinkId, response: Packet) {
         let round = self.round_for(core, link);
-        self.confirmation.leases.push_back((round, link, response));
+        self.confirmation.leases.push_back(PendingLease { link, round, response });
     }
 
     /// A learner reports active sessions. For one that is expiring the report comes too late, and must not extend its lease.
@@ -105,12 +122,11 @@ impl Leader {
         link: LinkId,
         sessions: &[(SessionId, SessionTimeout)],
     ) {
-        let (LeaderPhase::Broadcast(broadcast), Some(learner)) = (&mut self.phase, self.learners.get_mut(&link)) else {
-            return;
-        };
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
+        let Some(learner) = self.learners.get_mut(&link) else { return };
         broadcast.coordinator.touch(now, sessions);
-        for (&session, &zxid) in sessions.iter().filter_map(|(id, _)| broadcast.coordinator.expiring.get_key_value(id))
-        {
+        for &(session, _) in sessions {
+            let Some(&zxid) = broadcast.coordinator.expiring.get(&session) else { continue };
             if learner.features.takes_notices() {
                 core.outbox.send_to_learner(link, &Packet::Expiring(zxid, session));
             } else {
@@ -121,65 +137,94 @@ impl Leader {
 
     /// A learner has answered the PING with this zxid.
     pub(super) fn ping_answered(&mut self, link: LinkId, zxid: Zxid) {
-        let round = u64::try_from(!zxid.0).ok().filter(|round| *round <= self.confirmation.round);
-        if let (Some(round), Some(learner)) = (round, self.learners.get_mut(&link)) {
-            learner.answered_round = learner.answered_round.max(round);
-            self.unleased.reported_at.extend(learner.sid.map(|sid| (sid, round_began_at(learner.answered_round))));
-            self.confirmation.has_news = true;
+        // The inverse of `Confirmation::ping`. Other zxids belong to no round.
+        let Ok(round) = u64::try_from(!zxid.0) else { return };
+        if round > self.confirmation.round {
+            return;
         }
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        learner.answered_round = learner.answered_round.max(round);
+        if let Some(sid) = learner.sid {
+            self.unleased.reported_at.insert(sid, round_began_at(learner.answered_round));
+        }
+        self.confirmation.has_new_answers = true;
     }
 
     /// Begins a round if one is wanted, and sends the responses that no longer have to wait.
     pub(in crate::replication::peer) fn confirm(&mut self, core: &mut Core, now: Now) {
         if std::mem::take(&mut self.confirmation.is_wanted) {
-            self.confirmation.round = (self.confirmation.round + 1).max(now.instant.as_millis() * ROUNDS_PER_MS);
-            self.confirmation.has_news = true;
-            let ping = self.confirmation.ping();
-            // An observer's answer confirms nothing, but shows that its `myid` is in use.
-            let is_asked = |learner: &LearnerHandler| !learner.is_observer() || !self.duplicates.is_empty();
-            for learner in self.learners.values().filter(|learner| learner.is_forwarded_to() && is_asked(learner)) {
-                core.outbox.send_to_learner(learner.link, &ping);
-            }
+            self.begin_round(core, now);
         }
-        if std::mem::take(&mut self.confirmation.has_news) && matches!(self.phase, LeaderPhase::Broadcast(_)) {
+        let has_new_answers = std::mem::take(&mut self.confirmation.has_new_answers);
+        if has_new_answers && matches!(self.phase, LeaderPhase::Broadcast(_)) {
             self.count_answers(core, now);
         }
-        let (committed, confirmed) = (core.log.committed, self.confirmation.confirmed);
-        while let Some((_, link)) =
-            self.confirmation.syncs.pop_front_if(|(barrier, _)| barrier.is_passed(committed, confirmed))
-        {
-            core.outbox.send_to_learner(link, &Packet::Sync);
+        self.answer_syncs(core);
+        self.send_leases(core, now);
+    }
+
+    fn begin_round(&mut self, core: &mut Core, now: Now) {
+        let first_of_this_millisecond = now.instant.as_millis() * ROUNDS_PER_MS;
+        self.confirmation.round = (self.confirmation.round + 1).max(first_of_this_millisecond);
+        // This leader has answered its own round, and may be a quorum by itself.
+        self.confirmation.has_new_answers = true;
+        let ping = self.confirmation.ping();
+        // An observer's answer confirms nothing, but shows that its `myid` is in use.
+        let is_asked = |learner: &LearnerHandler| !learner.is_observer() || !self.duplicates.is_empty();
+        for learner in self.learners.values().filter(|learner| learner.is_forwarded_to() && is_asked(learner)) {
+            core.outbox.send_to_learner(learner.link, &ping);
         }
-        while let Some(first) = self.confirmation.after_expiry.first_entry().filter(|first| *first.key() <= committed) {
-            for (link, response) in first.remove() {
-                self.send_lease(core, now, link, response);
+    }
+
+    fn answer_syncs(&mut self, core: &mut Core) {
+        let committed = core.log.committed;
+        let confirmed = self.confirmation.confirmed;
+        while let Some(sync) = self.confirmation.syncs.pop_front_if(|sync| sync.barrier.is_passed(committed, confirmed))
+        {
+            core.outbox.send_to_learner(sync.link, &Packet::Sync);
+        }
+    }
+
+    fn send_leases(&mut self, core: &mut Core, now: Now) {
+        let committed = core.log.committed;
+        let confirmed = self.confirmation.confirmed;
+        while let Some(waiting) = self.confirmation.after_commit.first_entry()
+            && *waiting.key() <= committed
+        {
+            for lease in waiting.remove() {
+                self.send_lease(core, now, lease);
             }
         }
-        while let Some((_, link, response)) = self.confirmation.leases.pop_front_if(|(round, ..)| *round <= confirmed) {
-            let expiry = if let Packet::Revalidated { session, .. } = &response {
-                let expiry = self.coordinator().and_then(|coordinator| coordinator.expiring.get(session).copied());
-                let tracked = self.coordinator().and_then(|coordinator| coordinator.sessions.get(*session));
-                let claim = tracked.map(|tracked| tracked.claimed_at);
-                expiry.max(claim).max(Some(self.unleased.barrier))
-            } else {
-                self.learners.get(&link).map(|learner| learner.last_expiry)
-            };
-            match expiry.filter(|expiry| *expiry > committed) {
-                Some(expiry) => self.confirmation.after_expiry.entry(expiry).or_default().push((link, response)),
-                None => self.send_lease(core, now, link, response),
+        while let Some(lease) = self.confirmation.leases.pop_front_if(|lease| lease.round <= confirmed) {
+            match self.awaited_txn(&lease) {
+                Some(zxid) if zxid > committed => self.confirmation.after_commit.entry(zxid).or_default().push(lease),
+                Some(_) | None => self.send_lease(core, now, lease),
             }
         }
     }
 
-    fn send_lease(&mut self, core: &mut Core, now: Now, link: LinkId, mut response: Packet) {
-        if let Packet::Revalidated { session, valid } = &mut response {
+    /// The last txn that has to be committed before a response is sent: an expiry, a claim, or the barrier of rule C7.
+    fn awaited_txn(&self, lease: &PendingLease) -> Option<Zxid> {
+        let Packet::Revalidated { session, .. } = lease.response else {
+            return self.learners.get(&lease.link).map(|learner| learner.last_expiry);
+        };
+        let barrier = Some(self.unleased.barrier);
+        let Some(coordinator) = self.coordinator() else { return barrier };
+        let expiry = coordinator.expiring.get(&session).copied();
+        let claim = coordinator.sessions.get(session).map(|tracked| tracked.claimed_at);
+        expiry.max(claim).max(barrier)
+    }
+
+    fn send_lease(&mut self, core: &mut Core, now: Now, mut lease: PendingLease) {
+        if let Packet::Revalidated { session, valid } = &mut lease.response {
             // The session may have ended while the response waited.
             *valid &= self.coordinator().is_some_and(|coordinator| coordinator.is_alive(*session));
-            self.note_served(now, link, *session);
+            self.note_served(now, lease.link, *session);
         }
-        core.outbox.send_to_learner(link, &response);
+        core.outbox.send_to_learner(lease.link, &lease.response);
     }
 
+    /// Finds the newest round that a quorum has answered, and confirms this leader as of the beginning of that round.
     fn count_answers(&mut self, core: &mut Core, now: Now) {
         let me = core.me();
         let answers = || {
@@ -188,13 +233,14 @@ impl Leader {
             followers.chain([(me, self.confirmation.round)])
         };
         let quorums = core.membership().quorums(self.oracle_for_commits(core));
-        let has_answered = |sid: Sid, round| answers().any(|(of, answered)| of == sid && answered >= round);
+        let has_answered = |sid: Sid, round| answers().any(|(server, answered)| server == sid && answered >= round);
         let newer = answers().map(|(_, round)| round).filter(|round| *round > self.confirmation.confirmed);
         let newest = newer.filter(|round| quorums.is_quorum(|sid| has_answered(sid, *round))).max();
         let Some(round) = newest else { return };
         self.confirmation.confirmed = round;
         core.log.in_flight.confirm(round);
         core.detector.note_round_trip(round_began_at(round), now, &core.pauses);
+        // No other leader can replace a server that is a quorum by itself, so its clients need no leases.
         let is_only_voter = core.membership().quorums(Oracle::Absent).is_quorum(|sid| sid == me);
         core.database.read().confirm(if is_only_voter { None } else { Some(round_began_at(round)) });
     }

@@ -45,7 +45,10 @@ impl DigestPolls {
     /// The digests in txns are computed ahead of the tree, so the leader's own tree can differ from them.
     pub(super) fn check_own(&mut self, core: &Core) {
         let mismatches = core.database.read().digests().mismatches;
-        self.is_due |= std::mem::replace(&mut self.mismatches, mismatches) != mismatches;
+        if mismatches != self.mismatches {
+            self.mismatches = mismatches;
+            self.is_due = true;
+        }
     }
 }
 
@@ -58,8 +61,8 @@ impl Leader {
         link: LinkId,
         message: DigestMessage,
     ) -> Outcome {
-        match (message, &mut self.digests.last) {
-            (DigestMessage::Doubt, _) => self.digests.is_due = true,
+        match (message, &mut self.digest_polls.last) {
+            (DigestMessage::Doubt, _) => self.digest_polls.is_due = true,
             (DigestMessage::Answer(zxid, digest), Some(poll)) if poll.zxid == zxid => {
                 poll.answers.insert(link, digest);
                 return self.judge_digests(core, now);
@@ -71,22 +74,27 @@ impl Leader {
 
     /// Asks the learners for their digests, if a server doubts its tree. Everything that is committed must be applied.
     pub(super) fn poll_digests(&mut self, core: &mut Core, now: Now) {
-        if !self.digests.is_due || self.digests.last.as_ref().is_some_and(|poll| now.instant < poll.until) {
+        let is_open = |poll: &DigestPoll| now.instant < poll.until;
+        if !self.digest_polls.is_due || self.digest_polls.last.as_ref().is_some_and(is_open) {
             return;
         }
+        // A follower that has committed early is ahead of this leader, and could not answer.
         if self.announced.values().any(|upto| *upto > core.log.committed) {
             return;
         }
-        self.digests.is_due = false;
-        let (zxid, Some(own)) = (core.log.committed, core.committed_digest()) else { return };
-        self.digests.last = Some(DigestPoll { zxid, own, answers: BTreeMap::new(), until: now.instant + POLL_TIMEOUT });
+        self.digest_polls.is_due = false;
+        let zxid = core.log.committed;
+        let Some(own) = core.committed_digest() else { return };
+        self.digest_polls.last =
+            Some(DigestPoll { zxid, own, answers: BTreeMap::new(), until: now.instant + POLL_TIMEOUT });
         for learner in self.learners.values().filter(|learner| learner.features.is_zkd() && learner.is_serving()) {
             core.outbox.send_to_learner(learner.link, &Packet::Digest(DigestMessage::Question(zxid)));
         }
     }
 
+    /// Once a quorum has the same digest, tells each server with another digest that its tree is wrong.
     fn judge_digests(&mut self, core: &mut Core, now: Now) -> Outcome {
-        let Some(DigestPoll { zxid, own, answers, .. }) = &mut self.digests.last else { return Ok(()) };
+        let Some(DigestPoll { zxid, own, answers, .. }) = &mut self.digest_polls.last else { return Ok(()) };
         let voter = |(link, digest): (&LinkId, &u64)| Some((self.learners.get(link)?.follower()?, *digest));
         let digests: BTreeMap<Sid, u64> = answers.iter().filter_map(voter).chain([(core.me(), *own)]).collect();
         // An oracle makes one voter a quorum, but does not know whose tree is right.

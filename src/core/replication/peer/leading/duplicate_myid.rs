@@ -27,12 +27,13 @@ const SILENCE_MAX: Millis = Millis(1000);
 /// The learners that wait because an earlier connection has their `myid`.
 pub(super) type Duplicates = BTreeMap<LinkId, Duplicate>;
 
-/// One of them.
+/// A learner that waits because an earlier connection has its `myid`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Duplicate {
     pub(super) info: LearnerInfo,
+    /// When the learner began to wait.
     since: Instant,
-    /// The first round of PINGs since then. `None` once the earlier connection has answered it.
+    /// The first round of PINGs after the learner has connected; `None` once the earlier connection has answered that round.
     round: Option<u64>,
 }
 
@@ -49,7 +50,9 @@ impl Leader {
 
     /// A learner's connection comes from an address in the `server.N` entry of the `myid` that it is about to name.
     pub(in crate::replication::peer) fn note_configured_address(&mut self, link: LinkId) {
-        self.learners.entry(link).and_modify(|learner| learner.has_configured_address = true);
+        if let Some(learner) = self.learners.get_mut(&link) {
+            learner.has_configured_address = true;
+        }
     }
 
     /// FOLLOWERINFO or OBSERVERINFO.
@@ -70,18 +73,10 @@ impl Leader {
 
     /// Admits the learners that have waited long enough, and warns of two servers with one `myid`.
     pub(super) fn admit_duplicates(&mut self, core: &mut Core, now: Now) -> Outcome {
-        let timeout = core.config.settings.tick().max(SILENCE_MAX);
         for link in self.duplicates.keys().copied().collect::<Vec<_>>() {
             let Some(later) = self.duplicates.get(&link).copied() else { continue };
             if let Some(earlier) = self.earlier(link, later.info) {
-                let heard_at = self.learners.get(&earlier).map_or(Instant::ORIGIN, |learner| learner.heard_at);
-                let until = match self.learners.get(&earlier) {
-                    Some(earlier) if earlier.features.is_zkd() && earlier.is_serving() => {
-                        heard_at.max(core.pauses.listening_since()) + core.peer_timeout()
-                    }
-                    Some(_) | None => later.since.max(heard_at) + timeout,
-                };
-                if now.instant <= until {
+                if now.instant <= self.silence_deadline(core, earlier, later) {
                     self.report_if_proven(core, link, earlier, later);
                     continue;
                 }
@@ -96,14 +91,30 @@ impl Leader {
         Ok(())
     }
 
-    fn report_if_proven(&mut self, core: &mut Core, link: LinkId, earlier: LinkId, later: Duplicate) {
-        let answered = self.learners.get(&earlier).map_or(0, |learner| learner.answered_round);
-        if let Some(sid) = sid_of(later.info).filter(|_| later.round.is_some_and(|round| answered >= round)) {
-            self.duplicates.insert(link, Duplicate { round: None, ..later });
-            core.outbox.push(Output::DuplicateMyid { sid, serves: earlier, waits: link });
-            if later.info.features.is_zkd() {
-                core.outbox.send_to_learner(link, &Packet::DuplicateMyid);
+    /// Until when the `earlier` connection may stay silent before the `later` one replaces it.
+    fn silence_deadline(&self, core: &Core, earlier: LinkId, later: Duplicate) -> Instant {
+        let timeout = core.config.settings.tick().max(SILENCE_MAX);
+        match self.learners.get(&earlier) {
+            Some(earlier) if earlier.features.is_zkd() && earlier.is_serving() => {
+                earlier.heard_at.max(core.pauses.listening_since()) + core.peer_timeout()
             }
+            Some(earlier) => earlier.heard_at.max(later.since) + timeout,
+            None => later.since + timeout,
+        }
+    }
+
+    /// Reports two servers with one `myid`, once, if the earlier connection has answered a PING since the later one has connected.
+    fn report_if_proven(&mut self, core: &mut Core, link: LinkId, earlier: LinkId, later: Duplicate) {
+        let Some(sid) = sid_of(later.info) else { return };
+        let Some(round) = later.round else { return };
+        let answered = self.learners.get(&earlier).map_or(0, |learner| learner.answered_round);
+        if answered < round {
+            return;
+        }
+        self.duplicates.insert(link, Duplicate { round: None, ..later });
+        core.outbox.push(Output::DuplicateMyid { sid, serves: earlier, waits: link });
+        if later.info.features.is_zkd() {
+            core.outbox.send_to_learner(link, &Packet::DuplicateMyid);
         }
     }
 }

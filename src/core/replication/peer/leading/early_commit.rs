@@ -12,10 +12,15 @@ impl Leader {
     pub(super) fn settle_early_commits(&mut self, core: &mut Core, now: Now, link: LinkId, last: Zxid) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         let Some(&announced) = learner.sid.and_then(|sid| self.announced.get(&sid)) else { return };
-        // One that asks for a snapshot does not tell what it has.
-        let flushed = (last > Zxid::ZERO).then(|| last.min(announced));
-        learner.may_have_committed = flushed.or(Some(announced)).filter(|upto| *upto > core.log.committed);
-        if let (Some(sid), Some(upto)) = (learner.follower(), flushed.and(learner.may_have_committed)) {
+        // A learner that asks for a snapshot does not tell what it has, so it may have committed all that it was told of.
+        let has_told_its_log = last > Zxid::ZERO;
+        let upto = if has_told_its_log { last.min(announced) } else { announced };
+        if upto <= core.log.committed {
+            learner.may_have_committed = None;
+            return;
+        }
+        learner.may_have_committed = Some(upto);
+        if has_told_its_log && let Some(sid) = learner.follower() {
             self.acks.note(sid, upto);
             self.commit(core, now);
         }
@@ -28,18 +33,19 @@ impl Leader {
             || durable <= core.log.committed
             || !self.takes_writes()
             || core.membership().pending().is_some()
-            || self.digests.is_due
+            || self.digest_polls.is_due
         {
             return;
         }
-        for learner in self.learners.values().filter(|learner| learner.is_serving() && learner.features.takes_notices())
-        {
-            let quorums = core.membership().quorums(Oracle::Absent);
-            let Some(follower) =
-                learner.follower().filter(|one| quorums.is_quorum(|sid| sid == core.me() || sid == *one))
-            else {
+        for learner in self.learners.values() {
+            if !learner.is_serving() || !learner.features.takes_notices() {
                 continue;
-            };
+            }
+            let Some(follower) = learner.follower() else { continue };
+            let quorums = core.membership().quorums(Oracle::Absent);
+            if !quorums.is_quorum(|sid| sid == core.me() || sid == follower) {
+                continue;
+            }
             // A learner matches txns and SYNCs with its requests in order.
             let upto = self.confirmation.next_sync_of(learner.link).map_or(durable, |after| after.min(durable));
             let announced = self.announced.entry(follower).or_default();

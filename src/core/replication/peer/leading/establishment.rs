@@ -20,8 +20,8 @@ use crate::wire::ids::{Epoch, LinkId, Sid, Zxid};
 pub(super) struct Discovery {
     /// The highest accepted epoch that a server has reported. Servers without a vote raise it too.
     highest: Epoch,
-    /// The followers that have reported theirs, and this server.
-    told: BTreeSet<Sid>,
+    /// The followers that have reported their accepted epochs, and this server.
+    reported: BTreeSet<Sid>,
     /// When this leader times out and steps down.
     pub(super) until: Instant,
 }
@@ -31,7 +31,7 @@ impl Discovery {
     /// the zxid of a txn as their version, which has to be newer.
     pub(super) fn begin(core: &Core, until: Instant) -> Self {
         let highest = core.epochs.accepted.max(core.promised).max(core.membership().newest().zxid().epoch());
-        Self { highest, told: [core.me()].into(), until }
+        Self { highest, reported: [core.me()].into(), until }
     }
 }
 
@@ -41,7 +41,7 @@ pub(super) struct NewEpoch {
     pub(super) number: Epoch,
     /// The epochs of this leader's history, the new one included.
     pub(super) history: EpochHistory,
-    /// When this leader claimed it. Its quorum acknowledges NEWLEADER after that.
+    /// When this leader began to write the epoch as its current one. Its quorum acknowledges NEWLEADER after that.
     pub(super) joined_at: Instant,
 }
 
@@ -100,12 +100,15 @@ impl Leader {
         }
         let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
         learner.introduce(info);
-        let (sid, follower) = (learner.sid, learner.follower());
+        let sid = learner.sid;
+        let follower = learner.follower();
         let voter = follower.is_some_and(|sid| core.membership().is_voter(sid));
         debug!(learner = sid.map(|sid| sid.0), observer = info.observer, voter, "a learner has connected");
         if let LeaderPhase::Discovery(discovery) = &mut self.phase {
             discovery.highest = discovery.highest.max(info.epoch);
-            discovery.told.extend(follower);
+            if let Some(follower) = follower {
+                discovery.reported.insert(follower);
+            }
             self.try_agree(core, now);
             return Ok(());
         }
@@ -113,7 +116,8 @@ impl Leader {
             // It has accepted the epoch of a server that never came to lead, and cannot follow an older one. A new election
             // finds an epoch above that.
             core.promised = info.epoch;
-            let (sid, epoch) = (sid.map_or(0, |sid| sid.0), info.epoch);
+            let sid = sid.map_or(0, |sid| sid.0);
+            let epoch = info.epoch;
             return Err(Leave::because(format!(
                 "server {sid} has accepted epoch {epoch}, which is newer than this leader's"
             )));
@@ -125,14 +129,17 @@ impl Leader {
     /// Begins the new epoch's establishment once a quorum has reported its accepted epochs.
     pub(super) fn try_agree(&mut self, core: &mut Core, now: Now) {
         let LeaderPhase::Discovery(discovery) = &mut self.phase else { return };
-        let has_quorum = core.quorums().is_quorum(|sid| discovery.told.contains(&sid));
-        let Some(number) = discovery.highest.checked_add(1).filter(|_| has_quorum) else { return };
+        if !core.quorums().is_quorum(|sid| discovery.reported.contains(&sid)) {
+            return;
+        }
+        let Some(number) = discovery.highest.checked_add(1) else { return };
         let mut history = core.provenance.record.epochs.clone();
         history.begin(EpochStart::of_leader(number, core.log.last, &mut core.random));
         let epoch = NewEpoch { number, history, joined_at: Instant::ORIGIN };
         name_first_configuration(core, epoch.zxid());
         core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
-        let (own, until) = (core.own_history().reported(), now.instant + core.init_limit());
+        let own = core.own_history().reported();
+        let until = now.instant + core.init_limit();
         let step = EstablishmentStep::Comparing { compared: BTreeSet::new() };
         self.phase = LeaderPhase::Establishment(Establishment { epoch, own, until, step });
         let introduced = self.learners.values().filter(|learner| learner.stage == LearnerStage::Introduced);
@@ -143,10 +150,12 @@ impl Leader {
 
     /// Sends a learner LEADERINFO.
     fn send_epoch(&mut self, core: &mut Core, link: LinkId) {
-        let (Some(epoch), Some(learner)) = (self.phase.epoch(), self.learners.get_mut(&link)) else { return };
-        let epochs = learner.features.is_zkd().then(|| epoch.history.clone());
-        let (zxid, configurations) = (epoch.zxid(), core.membership().configurations().cloned().collect());
-        let leader_info = Packet::LeaderInfo { zxid, features: PeerFeatures::OWN, epochs, configurations };
+        let Some(epoch) = self.phase.epoch() else { return };
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        let epochs = if learner.features.is_zkd() { Some(epoch.history.clone()) } else { None };
+        let configurations = core.membership().configurations().cloned().collect();
+        let leader_info =
+            Packet::LeaderInfo { zxid: epoch.zxid(), features: PeerFeatures::OWN, epochs, configurations };
         core.outbox.send_to_learner(link, &leader_info);
         learner.stage = LearnerStage::EpochSent;
     }
@@ -173,19 +182,22 @@ impl Leader {
 
     /// ACKEPOCH: a learner has accepted the epoch. It is part of the quorum if it has made this promise to this leader and to no
     /// other, and its history is not newer. Any other learner waits until there is a quorum without it.
-    pub(super) fn epoch_accepted(&mut self, core: &mut Core, now: Now, link: LinkId, (zxid, epoch): (Zxid, Epoch)) {
+    pub(super) fn epoch_accepted(&mut self, core: &mut Core, now: Now, link: LinkId, history: StateSummary) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
-        learner.stage = LearnerStage::Unsynced(zxid);
-        learner.sid.into_iter().for_each(|sid| self.unleased.connected(sid));
+        learner.stage = LearnerStage::Unsynced(history.zxid);
+        if let Some(sid) = learner.sid {
+            self.unleased.connected(sid);
+        }
         let LeaderPhase::Establishment(Establishment { own, step: EstablishmentStep::Comparing { compared }, .. }) =
             &mut self.phase
         else {
-            self.settle_early_commits(core, now, link, zxid);
+            self.settle_early_commits(core, now, link, history.zxid);
             return self.synchronise_waiting(core);
         };
-        let history = StateSummary::new(epoch, zxid);
-        if history.is_valid() && history <= *own {
-            compared.extend(learner.follower());
+        // A learner that had accepted this epoch before sends the epoch -1, which is not valid.
+        let is_covered = history.is_valid() && history <= *own;
+        if is_covered && let Some(follower) = learner.follower() {
+            compared.insert(follower);
         }
         self.try_join(core, now);
     }
@@ -209,7 +221,8 @@ impl Leader {
             establishment.step = EstablishmentStep::Synchronising { synced: BTreeSet::new() };
             establishment.epoch.joined_at = now.instant;
             establishment.extend(core, now);
-            let (history, number) = (establishment.epoch.history.clone(), establishment.epoch.number);
+            let history = establishment.epoch.history.clone();
+            let number = establishment.epoch.number;
             core.apply_log(now);
             self.inherit_unleased(core, now);
             core.write_record(history, core.membership().configurations().cloned().collect());
@@ -220,22 +233,19 @@ impl Leader {
 
     /// This leader's history and epoch are on a server's disk.
     pub(super) fn history_acknowledged(&mut self, core: &mut Core, now: Now, follower: Option<Sid>) -> Outcome {
-        if let LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Synchronising { synced }, .. }) =
-            &mut self.phase
+        if let LeaderPhase::Establishment(establishment) = &mut self.phase
+            && let EstablishmentStep::Synchronising { synced } = &mut establishment.step
+            && let Some(follower) = follower
         {
-            synced.extend(follower);
+            synced.insert(follower);
         }
         self.try_begin(core, now)
     }
 
     /// Begins to broadcast once a quorum has this leader's history.
     pub(super) fn try_begin(&mut self, core: &mut Core, now: Now) -> Outcome {
-        let LeaderPhase::Establishment(Establishment {
-            epoch, step: EstablishmentStep::Synchronising { synced }, ..
-        }) = &mut self.phase
-        else {
-            return Ok(());
-        };
+        let LeaderPhase::Establishment(Establishment { epoch, step, .. }) = &mut self.phase else { return Ok(()) };
+        let EstablishmentStep::Synchronising { synced } = step else { return Ok(()) };
         if !core.quorums().is_quorum(|sid| synced.contains(&sid)) {
             return Ok(());
         }

@@ -33,19 +33,28 @@ pub(super) struct Pause {
     round: u64,
     /// When this leader gives up, and serves on.
     pub(super) until: Instant,
-    /// `None` if the leader acts by itself.
+    /// Who has asked for the hand-over; `None` if the leader acts by itself.
     asker: Option<Asker>,
     /// Requests of learners, oldest first. After a hand-over the learners send them again (C3).
     pub(super) deferred: Vec<(LinkId, Packet)>,
 }
 
-/// An operator's request, and the learner that has passed it on, if any.
-type Asker = (MoveRequest, Option<LinkId>);
+/// An operator's request for another leader, and where the verdict goes.
+#[derive(Clone, Copy, Debug)]
+struct Asker {
+    request: MoveRequest,
+    /// The learner that has passed the request on; `None` if the operator has asked this server.
+    link: Option<LinkId>,
+}
 
-fn tell(core: &mut Core, (request, link): Asker, successor: Result<Sid, String>) {
-    match link {
-        Some(link) => core.outbox.send_to_learner(link, &Packet::Move(MoveMessage::Verdict(request, successor))),
-        None => core.report_verdict(request, successor),
+impl Asker {
+    fn send_verdict(self, core: &mut Core, successor: Result<Sid, String>) {
+        match self.link {
+            Some(link) => {
+                core.outbox.send_to_learner(link, &Packet::Move(MoveMessage::Verdict(self.request, successor)))
+            }
+            None => core.report_verdict(self.request, successor),
+        }
     }
 }
 
@@ -72,13 +81,15 @@ impl Leader {
     }
 
     /// Why no hand-over can begin now, whatever the successor.
-    fn is_busy(&self, core: &Core) -> Option<&'static str> {
+    fn why_busy(&self, core: &Core) -> Option<&'static str> {
         if self.epoch().is_none() {
             Some("the ensemble is electing a leader")
         } else if core.stopping || self.is_handing_over() || !self.takes_writes() {
             Some("the leader is already handing over or stepping down")
+        } else if core.membership().pending().is_some() {
+            Some("a reconfiguration is in progress")
         } else {
-            core.membership().pending().map(|_| "a reconfiguration is in progress")
+            None
         }
     }
 
@@ -90,29 +101,37 @@ impl Leader {
         request: MoveRequest,
         link: Option<LinkId>,
     ) {
+        let asker = Asker { request, link };
         if link.is_some_and(|link| !self.is_member(core, link)) {
-            return tell(core, (request, link), Err("this server is not a member; ask one that is".to_owned()));
+            return asker.send_verdict(core, Err("this server is not a member; ask one that is".to_owned()));
         }
-        let successor = match self.is_busy(core) {
+        let successor = match self.why_busy(core) {
             Some(reason) => Err(reason.to_owned()),
             None if request.wanted == Some(core.me()) => Ok(core.me()),
             None => self.succession(core, now).for_operator(request.wanted),
         };
-        if let Some(&successor) = successor.as_ref().ok().filter(|sid| !request.is_dry_run && **sid != core.me()) {
-            self.begin_pause(core, now, successor, Some((request, link)), "an operator has asked for it");
+        if let Ok(successor) = successor
+            && successor != core.me()
+            && !request.is_dry_run
+        {
+            self.begin_pause(core, now, successor, Some(asker), "an operator has asked for it");
         }
-        tell(core, (request, link), successor);
+        asker.send_verdict(core, successor);
     }
 
     /// Begins to hand over if another server is preferred. It is called with every heartbeat.
     pub(super) fn consider_moving(&mut self, core: &mut Core, now: Now) {
         for learner in self.learners.values_mut() {
-            let since = learner.steady_since.unwrap_or(now.instant);
-            learner.steady_since = keeps_up(learner, core, now).then_some(since);
+            if keeps_up(learner, core, now) {
+                learner.steady_since.get_or_insert(now.instant);
+            } else {
+                learner.steady_since = None;
+            }
         }
-        if self.is_busy(core).is_none()
+        if self.why_busy(core).is_none()
             && let Some(successor) = self.succession(core, now).preferred()
         {
+            // Every attempt counts as a failure, so that a successor which does not last is tried less and less often.
             let mut attempts = recent_attempts(core, now, successor);
             attempts.fail(now.instant);
             core.attempts.insert(successor, attempts);
@@ -124,7 +143,8 @@ impl Leader {
 
     fn begin_pause(&mut self, core: &mut Core, now: Now, successor: Sid, asker: Option<Asker>, reason: &str) {
         Event::HandOverBegan { successor: successor.0, reason }.report();
-        let (round, until) = (self.confirmation.request(), now.instant + pause_max(core));
+        let round = self.confirmation.request();
+        let until = now.instant + pause_max(core);
         self.set_transfer(Transfer::Paused(Pause { successor, round, until, asker, deferred: Vec::new() }));
     }
 
@@ -141,14 +161,18 @@ impl Leader {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
         let has_to_wait = broadcast.is_replaced() || !core.log.in_flight.is_empty();
         match (successor, &mut broadcast.transfer) {
+            // The pause is overdue now, so the next tick gives it up.
             (Successor::Nobody, Transfer::Paused(pause)) if stays => pause.until = now.instant,
             (Successor::NotYet, _) => {}
             _ if has_to_wait => {}
             (Successor::Nobody, _) => broadcast.transfer = Transfer::Ended,
             (Successor::Ready(successor), _) => {
                 let packet = Packet::HandOver { successor, stays };
-                let told = self.learners.values().filter(|learner| learner.features.is_zkd() && learner.is_serving());
-                told.for_each(|learner| core.outbox.send_to_learner(learner.link, &packet));
+                for learner in
+                    self.learners.values().filter(|learner| learner.features.is_zkd() && learner.is_serving())
+                {
+                    core.outbox.send_to_learner(learner.link, &packet);
+                }
                 broadcast.transfer = Transfer::Ended;
                 if stays {
                     // Closing the connections at once could discard the packet.
@@ -175,7 +199,7 @@ impl Leader {
         };
         Event::HandOverFailed { reason: &reason }.report();
         if let Some(asker) = pause.asker {
-            tell(core, asker, Err(reason));
+            asker.send_verdict(core, Err(reason));
         }
         let writes = std::mem::take(&mut core.clients.held.unsent);
         if !writes.is_empty() {
@@ -192,6 +216,10 @@ impl Leader {
 
     /// Whether this server can stop: nothing is in flight, and no learner has to hear anything more.
     pub(in crate::replication::peer) fn can_stop(&self, core: &Core) -> bool {
-        self.transfer().is_none_or(|transfer| core.log.in_flight.is_empty() && matches!(transfer, Transfer::Ended))
+        match self.transfer() {
+            None => true,
+            Some(Transfer::Ended) => core.log.in_flight.is_empty(),
+            Some(Transfer::NotBegun | Transfer::Paused(_)) => false,
+        }
     }
 }

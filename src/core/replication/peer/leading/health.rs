@@ -6,6 +6,7 @@ use super::{Leader, LeaderPhase};
 use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage};
 use crate::replication::peer::leave::{Leave, Outcome};
+use crate::replication::peer::succession::OwnVote;
 use crate::replication::zab::{Oracle, Packet};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::Sid;
@@ -17,11 +18,14 @@ const DISK_STALL: Millis = Millis(3000);
 const UNHEARD_MAX: usize = 1000;
 
 impl Leader {
-    /// Whether the followers for which `counts` is true form a quorum, with this server or without it.
-    fn has_quorum_of(&self, core: &Core, with_me: bool, counts: impl Fn(&LearnerHandler) -> bool) -> bool {
+    /// Whether the followers for which `counts` is true form a quorum.
+    fn has_quorum_of(&self, core: &Core, own_vote: OwnVote, counts: impl Fn(&LearnerHandler) -> bool) -> bool {
         let counted = self.learners.values().filter(|learner| counts(learner));
-        let counted: BTreeSet<Sid> = counted.filter_map(LearnerHandler::follower).collect();
-        core.membership().quorums(Oracle::Absent).is_quorum(|sid| with_me && sid == core.me() || counted.contains(&sid))
+        let mut counted: BTreeSet<Sid> = counted.filter_map(LearnerHandler::follower).collect();
+        if own_vote == OwnVote::Included {
+            counted.insert(core.me());
+        }
+        core.membership().quorums(Oracle::Absent).is_quorum(|sid| counted.contains(&sid))
     }
 
     /// Ends the role if a quorum is connected and none is heard. If this leader can still send, its followers would keep it, and
@@ -32,66 +36,82 @@ impl Leader {
         let timeout = core.silence_max();
         let is_recent = |at: Instant| now.instant <= at + timeout;
         let is_heard = |learner: &LearnerHandler| is_recent(learner.heard_at) || learner.is_excused(now.instant);
-        if broadcast.is_replaced()
-            || is_recent(core.pauses.listening_since())
-            || self.has_quorum_of(core, true, |learner| {
-                learner.is_synced() && (is_heard(learner) || !learner.features.is_zkd())
-            })
-            || !self.has_quorum_of(core, true, LearnerHandler::is_synced)
-        {
+        // Silence means nothing while this server itself has not been listening.
+        let has_just_paused = is_recent(core.pauses.listening_since());
+        if broadcast.is_replaced() || has_just_paused {
             return Ok(());
         }
-        let (Oracle::Allows(_), Some(follower)) = (core.oracle(), self.other_voter(core)) else {
-            core.detector.timed_out(now, core.me());
-            return Err(Leave::because(format!(
-                "a quorum is connected, but this leader has heard nothing from it for {timeout} ms (peerTimeoutMs)"
-            )));
-        };
-        self.close(core, follower, "it is silent, and the oracle allows this leader to serve alone");
-        Ok(())
+        let seems_alive =
+            |learner: &LearnerHandler| learner.is_synced() && (is_heard(learner) || !learner.features.is_zkd());
+        if self.has_quorum_of(core, OwnVote::Included, seems_alive) {
+            return Ok(());
+        }
+        // A quorum that is not even connected is left to `check_quorum`.
+        if !self.has_quorum_of(core, OwnVote::Included, LearnerHandler::is_synced) {
+            return Ok(());
+        }
+        if let Oracle::Allows(_) = core.oracle()
+            && let Some(follower) = self.other_voter(core)
+        {
+            self.close(core, follower, "it is silent, and the oracle allows this leader to serve alone");
+            return Ok(());
+        }
+        core.detector.timed_out(now, core.me());
+        Err(Leave::because(format!(
+            "a quorum is connected, but this leader has heard nothing from it for {timeout} ms (peerTimeoutMs)"
+        )))
     }
 
     /// If all voters are connected and no quorum can flush, no other leader could commit either. So this one keeps its followers,
     /// and reads go on (F3). An Apache follower may have lost an ACK, which only a new connection repairs.
     /// While only claims wait for the disks, a voter may be absent: giving up the others would stop the reads for no write.
     pub(super) fn excuse_common_stall(&mut self, core: &Core, now: Now) {
+        if core.oracle() != Oracle::Absent || core.membership().pending().is_some() {
+            return;
+        }
         let follows = |sid| {
             self.learners.values().any(|one| one.follower() == Some(sid) && one.is_serving() && one.features.is_zkd())
         };
         let is_absent = |sid| self.learners.values().all(|one| one.sid != Some(sid));
         let has_only_claims = core.has_only_claims_in_flight();
-        if core.oracle() == Oracle::Absent
-            && core.membership().pending().is_none()
-            && core.members().voters().all(|sid| sid == core.me() || follows(sid) || has_only_claims && is_absent(sid))
-        {
-            self.learners.values_mut().for_each(|learner| learner.excuse_uncommitted(now.instant, core.log.committed));
+        let is_accounted_for = |sid| sid == core.me() || follows(sid) || (has_only_claims && is_absent(sid));
+        if core.members().voters().all(is_accounted_for) {
+            for learner in self.learners.values_mut() {
+                learner.excuse_uncommitted(now.instant, core.log.committed);
+            }
         }
     }
 
     /// Tells the followers which sessions the next election would renew, although their clients may be dead (F4).
     pub(super) fn report_unheard(&mut self, core: &mut Core, now: Now) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        let (sessions, since) = (&broadcast.coordinator.sessions, broadcast.since);
+        let sessions = &broadcast.coordinator.sessions;
+        let since = broadcast.since;
         broadcast.unheard.retain(|id| sessions.get(*id).is_some_and(|session| session.heartbeat.heard_at() <= since));
         let with_timeouts = broadcast.unheard.iter().filter_map(|&id| Some((id, sessions.get(id)?.timeout)));
         let unheard: Vec<_> = with_timeouts.take(UNHEARD_MAX).collect();
         core.detector.note_unheard(now, &unheard);
         let packet = Packet::Unheard(unheard);
-        for learner in
-            self.learners.values_mut().filter(|learner| learner.is_serving() && learner.features.takes_notices())
-        {
-            if !std::mem::replace(&mut learner.knows_all_heard, broadcast.unheard.is_empty()) {
+        for learner in self.learners.values_mut() {
+            if !learner.is_serving() || !learner.features.takes_notices() {
+                continue;
+            }
+            // The list only shrinks, so an empty one is sent only once.
+            if !learner.knows_all_heard {
                 core.outbox.send_to_learner(learner.link, &packet);
             }
+            learner.knows_all_heard = broadcast.unheard.is_empty();
         }
     }
 
     /// Sends a snapshot, which needs no disk, to the learners that have waited too long for txns from this server's log.
     pub(super) fn give_up_reading(&mut self, core: &mut Core, now: Now) {
         let is_stalled = core.detector.log_stalled_for(now) >= DISK_STALL;
+        let wait_max = core.sync_limit().min(core.init_limit() / 2);
         let is_overdue = |learner: &&LearnerHandler| {
-            matches!(learner.stage, LearnerStage::ReadingLog { .. })
-                && (is_stalled || now.instant > learner.heard_at + core.sync_limit().min(core.init_limit() / 2))
+            let awaits_log = matches!(learner.stage, LearnerStage::ReadingLog { .. });
+            let has_waited_too_long = now.instant > learner.heard_at + wait_max;
+            awaits_log && (is_stalled || has_waited_too_long)
         };
         for link in self.learners.values().filter(is_overdue).map(|learner| learner.link).collect::<Vec<_>>() {
             self.log_read(core, link, None);
@@ -99,25 +119,66 @@ impl Leader {
     }
 
     /// Ends the role if this server's log makes no progress, and the other voters are a quorum without it. They elect one of
-    /// themselves, because this server takes part in no election until its log is flushed. A follower that is no faster does not
-    /// count; one that is not synchronised yet does, because it may be waiting for this disk.
+    /// themselves, because this server takes part in no election until its log is flushed (F3).
     pub(super) fn check_disk(&self, core: &mut Core, now: Now) -> Outcome {
-        let (durable, stalled_for) = (core.log.durable.zxid(), core.detector.log_stalled_for(now));
-        // Then ACKs are left unread, so nothing is committed, and followers seem to lag or to be silent.
-        let is_backlogged = core.detector.backlogged_at.is_some_and(|at| now.instant <= at + core.peer_timeout());
-        let is_too_long = stalled_for >= DISK_STALL.max(2 * core.silence_max())
-            && (is_backlogged || stalled_for >= core.log_stall_max() && !core.detector.has_overdue_session);
-        let is_faster = |learner: &LearnerHandler| {
-            !learner.is_synced()
-                || is_backlogged && now.instant > learner.heard_at + core.peer_timeout() / 2
-                || learner.acked > durable && (is_backlogged || learner.lag(now.instant) <= stalled_for / 4)
-        };
-        if !is_too_long || !self.has_quorum_of(core, false, is_faster) {
+        let stall = LogStall::of(core, now);
+        if !stall.is_too_long(core) {
+            return Ok(());
+        }
+        if !self.has_quorum_of(core, OwnVote::Excluded, |learner| stall.spares(learner, core, now)) {
             return Ok(());
         }
         core.detector.disk_failures.fail(now.instant);
+        let stalled_for = stall.duration;
         Err(Leave::because(format!(
             "its disk has not completed a write for {stalled_for} ms, and the other servers can go on without it"
         )))
+    }
+}
+
+/// A time in which the leader's log makes no progress.
+struct LogStall {
+    duration: Millis,
+    /// Whether so many txns wait for the disk that packets are left unread. Then no ACK is seen and nothing is committed, and
+    /// followers seem to lag or to be silent.
+    is_backlogged: bool,
+}
+
+impl LogStall {
+    fn of(core: &Core, now: Now) -> Self {
+        let is_recent = |at: Instant| now.instant <= at + core.peer_timeout();
+        Self {
+            duration: core.detector.log_stalled_for(now),
+            is_backlogged: core.detector.backlogged_at.is_some_and(is_recent),
+        }
+    }
+
+    /// Whether the stall is worth an election.
+    fn is_too_long(&self, core: &Core) -> bool {
+        let always_tolerated = DISK_STALL.max(2 * core.silence_max());
+        if self.duration < always_tolerated {
+            return false;
+        }
+        if self.is_backlogged {
+            return true;
+        }
+        // The followers still commit without this disk. An election would renew the session of a client that seems dead (F4).
+        self.duration >= core.log_stall_max() && !core.detector.has_overdue_session
+    }
+
+    /// Whether a follower's disk seems to be spared by the stall, so that an ensemble without this leader would do better.
+    fn spares(&self, learner: &LearnerHandler, core: &Core, now: Now) -> bool {
+        if !learner.is_synced() {
+            // It may be waiting for nothing but this leader's disk.
+            return true;
+        }
+        let is_ahead = learner.acked > core.log.durable.zxid();
+        if self.is_backlogged {
+            // Its ACKs may be among the unread packets, so its lag tells nothing.
+            let seems_unread = now.instant > learner.heard_at + core.peer_timeout() / 2;
+            return is_ahead || seems_unread;
+        }
+        let keeps_up = learner.lag(now.instant) <= self.duration / 4;
+        is_ahead && keeps_up
     }
 }

@@ -16,10 +16,7 @@ impl Leader {
         let committed = core.log.committed;
 
         // Only a server with a known history is elected. It gives that history up only to yield to a member with data.
-        assert!(
-            core.provenance.state == HistoryState::Known || self.giving_way.is_some(),
-            "a leader lacks its history"
-        );
+        assert!(core.provenance.state == HistoryState::Known || self.yielding.is_some(), "a leader lacks its history");
         // A leader only appends to its log, and a flush covers nothing but what was appended.
         assert!(durable <= last, "the log is flushed up to {durable}, but ends at {last}");
         // Only a round that has begun can be answered.

@@ -10,13 +10,13 @@ use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::{LinkId, Sid, Zxid};
 
 /// How long a yielding leader waits for its learners to leave. Learners that run earlier releases do not leave by themselves.
-const GIVING_WAY_TIMEOUT: Millis = Millis(500);
+const YIELD_TIMEOUT: Millis = Millis(500);
 
 /// A leader whose database no client has written to yields to a member with data.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct GivingWay {
+pub(super) struct Yielding {
     member: Sid,
-    /// That member's last txn.
+    /// The last txn of `member`.
     last: Zxid,
     pub(super) until: Instant,
 }
@@ -25,29 +25,37 @@ impl Leader {
     /// REFUSE: a learner has txns up to `last` in a history that has diverged from this leader's.
     pub(super) fn refused(&mut self, core: &mut Core, now: Now, link: LinkId, last: Zxid) {
         let Some(learner) = self.learners.get(&link) else { return };
-        let (member, follower) = (learner.sid.map_or(0, |sid| sid.0), learner.follower());
+        let member = learner.sid.map_or(0, |sid| sid.0);
+        let follower = learner.follower();
         self.close(core, link, "it refuses to follow this leader");
-        match follower.filter(|sid| core.membership().may_lead(*sid) && core.is_untouched()) {
-            Some(member) => {
-                core.provenance.state = HistoryState::Replaceable;
-                self.giving_way.get_or_insert(GivingWay { member, last, until: now.instant + GIVING_WAY_TIMEOUT });
-                // Otherwise the learners would elect one of themselves, with the same history.
-                for learner in self.learners.values().filter(|learner| learner.features.is_zkd()) {
-                    core.outbox.send_to_learner(learner.link, &Packet::Refuse(last));
-                }
-            }
-            None => error!(
-                member,
-                %last,
-                "server {member} does not follow: it has committed transactions that this ensemble lacks. See that server's \
-                 log for what to do"
-            ),
+        if let Some(follower) = follower
+            && core.membership().may_lead(follower)
+            && core.is_untouched()
+        {
+            self.yield_to(core, now, follower, last);
+            return;
+        }
+        error!(
+            member,
+            %last,
+            "server {member} does not follow: it has committed transactions that this ensemble lacks. See that server's \
+            log for what to do"
+        );
+    }
+
+    /// Begins to step down for a member that has txns up to `last`.
+    fn yield_to(&mut self, core: &mut Core, now: Now, member: Sid, last: Zxid) {
+        core.provenance.state = HistoryState::Replaceable;
+        self.yielding.get_or_insert(Yielding { member, last, until: now.instant + YIELD_TIMEOUT });
+        // Otherwise the learners would elect one of themselves, with the same history.
+        for learner in self.learners.values().filter(|learner| learner.features.is_zkd()) {
+            core.outbox.send_to_learner(learner.link, &Packet::Refuse(last));
         }
     }
 
     /// Ends the role if there is nothing left to wait for.
     pub(in crate::replication::peer) fn check_support(&self, core: &Core, now: Now, election: &Election) -> Outcome {
-        if let Some(GivingWay { member, last, until }) = self.giving_way {
+        if let Some(Yielding { member, last, until }) = self.yielding {
             if now.instant < until && self.learners.values().any(|learner| learner.features.is_zkd()) {
                 return Ok(());
             }
@@ -63,8 +71,9 @@ impl Leader {
         let may_join = |sid| match self.learners.values().find(|learner| learner.sid == Some(sid)) {
             Some(learner) => !learner.is_observer() && !self.is_left_out(learner),
             None => {
-                (election.is_supporter(sid) || is_early && election.is_reachable(sid))
-                    && now.instant < self.expects_until
+                // Just after the election, a server's vote for this leader may still be on its way.
+                let may_connect = election.is_supporter(sid) || is_early && election.is_reachable(sid);
+                may_connect && now.instant < self.supporters_expected_until
             }
         };
         if core.quorums().is_quorum(|sid| sid == core.me() || may_join(sid)) {

@@ -43,10 +43,16 @@ impl Unleased {
     pub(super) fn may_expire(&self, session: &Session) -> bool {
         let due = session.heartbeat.heard_at() + session.timeout.duration();
         let has_reported = |sid| self.reported_at.get(sid) >= Some(&due);
-        (!session.is_inherited || self.inherited.is_empty())
-            && (!session.was_unleased || self.direct.keys().all(has_reported))
+        // Its client may be at a member that still follows an earlier leader.
+        let is_free_of_earlier_leaders = !session.is_inherited || self.inherited.is_empty();
+        if !is_free_of_earlier_leaders {
+            return false;
+        }
+        // Its client may be at a learner without leases that has not reported the time until `due` yet.
+        !session.was_unleased || self.direct.keys().all(has_reported)
     }
 
+    /// All members that may be serving without leases, and until when.
     fn list(&self) -> BTreeMap<Sid, Instant> {
         let timed = self.inherited.iter().chain(&self.direct).map(|(sid, until)| (*sid, *until));
         timed.chain(self.relayed.iter().map(|sid| (*sid, OPEN_ENDED))).collect()
@@ -62,44 +68,51 @@ impl Leader {
         let members = core.membership().configurations().flat_map(|members| members.servers());
         let everybody = members.map(|(sid, _)| (sid, OPEN_ENDED)).collect();
         let mut list = core.provenance.unleased.take().unwrap_or(everybody);
-        let is_here = |sid| {
-            sid == core.me()
-                || self
-                    .learners
-                    .values()
-                    .any(|learner| learner.sid == Some(sid) && learner.stage > LearnerStage::EpochSent)
+        let has_accepted_epoch = |sid| {
+            self.learners.values().any(|learner| learner.sid == Some(sid) && learner.stage > LearnerStage::EpochSent)
         };
+        let is_here = |sid| sid == core.me() || has_accepted_epoch(sid);
         // A quorum without an epoch shows that there has been no leader: the sessions are a standalone server's.
         let is_needed = core.epochs.current > 0 && !core.database.read().sessions().is_empty();
         list.retain(|sid, until| is_needed && !is_here(*sid) && *until > now.instant);
-        list.values_mut().for_each(|until| *until = end.min(*until));
+        for until in list.values_mut() {
+            *until = end.min(*until);
+        }
         core.provenance.unleased = Some(list.clone());
         self.unleased.inherited = list;
     }
 
     /// Updates the list. If it has changed, stores it and sends it to the learners.
     pub(super) fn update_unleased(&mut self, core: &mut Core, now: Now) {
-        let (Some(_), unleased) = (self.epoch(), &mut self.unleased) else { return };
+        if self.epoch().is_none() {
+            return;
+        }
+        let unleased = &mut self.unleased;
         let serving = || self.learners.values().filter(|learner| learner.is_serving());
         let end = now.instant + core.sync_limit() + core.config.settings.tick();
-        unleased.direct.values_mut().for_each(|until| *until = end.min(*until));
+        // Every learner gets an end, and those that are still connected lose it again. So one that has left keeps its first end.
+        for until in unleased.direct.values_mut() {
+            *until = end.min(*until);
+        }
         let without_leases = serving().filter(|learner| !learner.features.has_leases()).filter_map(|one| one.sid);
         unleased.direct.extend(without_leases.map(|sid| (sid, OPEN_ENDED)));
         for timed in [&mut unleased.inherited, &mut unleased.direct] {
             timed.retain(|_, until| *until > now.instant);
         }
         // An older observer master does not say who learns from it.
-        if core.quorum().observer_master_port.is_some()
-            && serving().any(|learner| !learner.is_observer() && !learner.features.tracks_unleased())
-        {
+        let has_silent_master = core.quorum().observer_master_port.is_some()
+            && serving().any(|learner| !learner.is_observer() && !learner.features.tracks_unleased());
+        if has_silent_master {
             let members = core.members();
             unleased.relayed.extend(members.servers().map(|(sid, _)| sid).filter(|sid| members.is_observer(*sid)));
         }
-        let (list, before) = (unleased.list(), core.provenance.unleased.as_ref());
+        let list = unleased.list();
+        let before = core.provenance.unleased.as_ref();
         if before == Some(&list) {
             return;
         }
-        if list.iter().any(|(sid, until)| before.and_then(|before| before.get(sid)) < Some(until)) {
+        let is_new_or_extended = |(sid, until)| before.and_then(|before| before.get(sid)) < Some(until);
+        if list.iter().any(is_new_or_extended) {
             unleased.barrier = Zxid(core.log.last.0 + 1);
         }
         core.store_unleased(list);
@@ -110,8 +123,10 @@ impl Leader {
 
     /// A learner is told that it may serve a session.
     pub(super) fn note_served(&mut self, now: Now, link: LinkId, session: SessionId) {
-        if self.learners.get(&link).is_some_and(|learner| !learner.features.has_leases())
-            && let Some(session) = self.coordinator_mut().and_then(|coordinator| coordinator.sessions.get_mut(session))
+        let is_unleased = self.learners.get(&link).is_some_and(|learner| !learner.features.has_leases());
+        if is_unleased
+            && let Some(coordinator) = self.coordinator_mut()
+            && let Some(session) = coordinator.sessions.get_mut(session)
         {
             session.was_unleased = true;
             session.heartbeat.touch(now.instant);
