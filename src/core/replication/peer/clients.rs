@@ -118,8 +118,8 @@ impl Clients {
         }
     }
 
-    /// Finds out whether an older leader has received everything so far, and has expired no session unnoticed: its own packets do
-    /// not show that. It responds to a sync when it has committed all that it had proposed.
+    /// Finds out whether a leader without leases has received everything so far, and has expired no session unnoticed: its own
+    /// packets do not show that. It responds to a sync when it has committed all that it had proposed.
     pub(super) fn probe(&mut self, core: &mut Core, now: Now) {
         if self.known.is_empty() || !core.quorum().keeps_connections {
             // No connection would be held, so there is nothing to find out.
@@ -297,7 +297,7 @@ impl Clients {
         if valid {
             let heartbeat = self.admit(now, session, connection.id, timeout);
             core.grant_lease(session, timeout, &heartbeat, asked_at);
-            // An older leader would make all syncs wait for the claim, and no write is sent again after such a leader anyway.
+            // A leader without leases would make all syncs wait for the claim, and no write is sent again after it anyway.
             if !matches!(self.upstream, Upstream::WithoutLeases { .. }) {
                 claim_and_wait(core, session, &connection);
             }
@@ -425,7 +425,8 @@ fn claim_and_wait(core: &mut Core, session: SessionId, connection: &Arc<ClientCo
     }
 }
 
-/// Sends a claim ahead of a connection's first write or sync, if it has made none yet: its session is local, or the leader is older.
+/// Sends a claim ahead of a connection's first write or sync, if it has made none yet: its session is local, or the leader
+/// grants no leases.
 fn claim(core: &mut Core, session: SessionId, connection: &Arc<ClientConnection>) {
     if connection.take_claim() {
         let cxid = core.claim_cxid();

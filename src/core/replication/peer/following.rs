@@ -137,7 +137,18 @@ struct LeaderEpoch {
     configurations: Vec<Ensemble>,
 }
 
+/// Whether a leader tells the epochs of its history, as zkd does and Apache does not.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum LeaderKind {
+    WithEpochs,
+    WithoutEpochs,
+}
+
 impl LeaderEpoch {
+    const fn leader_kind(&self) -> LeaderKind {
+        if self.history.is_some() { LeaderKind::WithEpochs } else { LeaderKind::WithoutEpochs }
+    }
+
     /// The epoch's zxid before its first txn.
     const fn zxid(&self) -> Zxid {
         Zxid::new(self.number, 0)
@@ -296,15 +307,15 @@ impl Learner {
         Ok(())
     }
 
-    /// The leader's history has diverged from this server's (rule D4 of docs/replication.md). Only a leader that runs zkd, as
-    /// `is_zkd` says, understands REFUSE.
-    fn diverged(&mut self, core: &mut Core, is_zkd: bool) -> Outcome {
+    /// The leader's history has diverged from this server's (rule D4 of docs/replication.md).
+    fn diverged(&mut self, core: &mut Core, leader: LeaderKind) -> Outcome {
         if core.give_up_untouched_history() {
             return Err(Leave::because(
                 "the leader has a different history; this server's has no client writes and will be replaced",
             ));
         }
-        if !is_zkd {
+        if leader == LeaderKind::WithoutEpochs {
+            // Such a leader does not understand REFUSE.
             return Err(core.refuse_leader(self.leader));
         }
         core.outbox.send_to_leader(&Packet::Refuse(core.last_in_files()));
@@ -402,7 +413,7 @@ impl Learner {
     /// LEADERINFO: the leader tells its epoch, and what it can do.
     fn leader_info(&mut self, core: &mut Core, now: Now, epoch: LeaderEpoch, features: PeerFeatures) -> Outcome {
         if core.has_diverged_from(epoch.history.as_ref()) {
-            return self.diverged(core, epoch.history.is_some());
+            return self.diverged(core, epoch.leader_kind());
         }
         core.begin_repair(now);
         // Only the notification tells 0.3.0 from 0.2.0.
@@ -458,7 +469,7 @@ impl Learner {
                 let (Packet::Proposal { txn, .. } | Packet::Inform { txn, .. }) = packet else {
                     return self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN);
                 };
-                let is_zkd = epoch.history.is_some();
+                let leader = epoch.leader_kind();
                 match TxnHeader::decode(&txn) {
                     Ok((_, first)) if first == last => {
                         self.phase =
@@ -466,7 +477,7 @@ impl Learner {
                         Ok(())
                     }
                     // The leader has another txn under the same zxid.
-                    Ok((_, first)) if first.zxid == last.zxid => self.diverged(core, is_zkd),
+                    Ok((_, first)) if first.zxid == last.zxid => self.diverged(core, leader),
                     Ok(_) | Err(_) => self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN),
                 }
             }

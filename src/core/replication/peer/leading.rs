@@ -29,9 +29,10 @@ use self::confirmation::Confirmation;
 use self::digest_poll::DigestPolls;
 use self::duplicate_myid::Duplicates;
 use self::establishment::{Discovery, Establishment, NewEpoch};
+use self::hand_over::DeferredRequest;
 use self::support::Yielding;
 use self::unleased::Unleased;
-use super::core::Core;
+use super::core::{CardSource, Core};
 use super::learner_handler::{
     LearnerHandler, LearnerHandlers, LearnerStage, learner_statuses, remove_learner, send_cards,
 };
@@ -285,6 +286,7 @@ impl Leader {
         self.synchronise_waiting(core);
     }
 
+    /// Disconnects a learner, and logs the reason.
     pub(super) fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
         if let Some(learner) = self.learners.get(&link) {
             Event::ClosedLearner { learner: learner.sid.map(|sid| sid.0), reason }.report();
@@ -351,7 +353,7 @@ impl Leader {
         if matches!(packet, Packet::Request(_) | Packet::Revalidate { .. })
             && let Some(pause) = self.pause_mut()
         {
-            pause.deferred.push((link, packet));
+            pause.deferred.push(DeferredRequest { link, packet });
             return Ok(());
         }
         match packet {
@@ -443,9 +445,10 @@ impl Leader {
         if let Some((sender, _)) = cards.first() {
             self.unleased.connected(*sender);
         }
-        if core.learn_cards(&cards, 1) {
+        if core.learn_cards(&cards, CardSource::Learner) {
             self.send_to_all(core, Core::known_cards);
         } else if let Some(all) = core.known_cards() {
+            // The others know all this already, but a learner that has just joined may not.
             core.outbox.send_to_learner(link, &all);
         }
     }

@@ -21,7 +21,7 @@ pub(super) enum AfterRole {
     /// An election after a pause.
     Pause(Millis),
     /// An election in which a leader is passed over for a time.
-    Avoid(Sid, Millis),
+    Avoid { leader: Sid, duration: Millis },
     /// The next role without an election.
     HandOver(HandOver),
 }
@@ -35,10 +35,12 @@ pub(super) struct HandOver {
 }
 
 impl Leave {
+    /// Leaves for an election.
     pub(super) fn because(reason: impl Into<String>) -> Self {
         Self { reason: reason.into(), next: AfterRole::Election }
     }
 
+    /// Leaves for a successor, without an election. `stopping` is the old leader, if it stops. The successor is appended to `reason`.
     pub(super) fn to(successor: Sid, stopping: Option<Sid>, reason: &str) -> Self {
         let next = AfterRole::HandOver(HandOver { successor, stopping });
         Self { reason: format!("{reason} server {}", successor.0), next }
@@ -56,7 +58,7 @@ impl Leave {
 
     /// Leaves a leader that this server cannot join. The next election would have the same result, so it passes that one over.
     pub(super) fn avoiding(leader: Sid, avoid_for: Millis, reason: &str) -> Self {
-        Self { reason: reason.to_owned(), next: AfterRole::Avoid(leader, avoid_for) }
+        Self { reason: reason.to_owned(), next: AfterRole::Avoid { leader, duration: avoid_for } }
     }
 }
 

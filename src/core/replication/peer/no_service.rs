@@ -65,7 +65,7 @@ impl NoService {
     pub(super) fn role_ended(&mut self, now: Now, reason: &str, next: AfterRole) {
         self.ended = Some(EndedRole { reason: reason.to_owned(), at: now.instant });
         self.refusal = match next {
-            AfterRole::Avoid(leader, _) => Some(format!("it does not follow server {}: {reason}", leader.0)),
+            AfterRole::Avoid { leader, .. } => Some(format!("it does not follow server {}: {reason}", leader.0)),
             AfterRole::Pause(_) => Some(reason.to_owned()),
             AfterRole::Election | AfterRole::Without(_) | AfterRole::HandOver(_) => None,
         };

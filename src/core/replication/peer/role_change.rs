@@ -34,7 +34,7 @@ impl QuorumPeer {
                 AfterRole::Election => {}
                 AfterRole::Without(leader) => election.reachable(leader, false),
                 AfterRole::Pause(pause) => not_before += pause,
-                AfterRole::Avoid(leader, avoid_for) => election.avoid(leader, now.instant + avoid_for),
+                AfterRole::Avoid { leader, duration } => election.avoid(leader, now.instant + duration),
                 AfterRole::HandOver(named) => hand_over = Some(named),
             }
         }

@@ -1,4 +1,5 @@
-//! The cards of the members: their addresses, and how much each is preferred as the leader.
+//! The cards of the members. A card is what a member announces about itself in the packet CARDS: its addresses, and how much it
+//! is preferred as the leader.
 //!
 //! Each learner tells its leader the cards that it knows, and the leader tells its learners. So the card of a member that is down
 //! outlasts a change of leader, and a rolling restart of the others.
@@ -6,6 +7,15 @@
 use super::Core;
 use crate::replication::zab::{MemberCard, Packet, Rank};
 use crate::wire::ids::Sid;
+
+/// Who has sent cards. That decides which of them replace the cards that this server knows already.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum CardSource {
+    /// All its cards are current.
+    Leader,
+    /// Only its first card is known to be current: its own, or that of an observer that learns from it.
+    Learner,
+}
 
 impl Core {
     /// The last known card of a server.
@@ -44,13 +54,13 @@ impl Core {
         Some(Packet::Cards(all.map(|(sid, card)| (*sid, card.clone())).collect()))
     }
 
-    /// Takes the cards that another server has sent. The first `newer` of them replace those that this server knows already.
-    /// Returns whether anything has changed.
-    pub(crate) fn learn_cards(&mut self, cards: &[(Sid, MemberCard)], newer: usize) -> bool {
+    /// Takes the cards that another server has sent. Returns whether anything has changed.
+    pub(crate) fn learn_cards(&mut self, cards: &[(Sid, MemberCard)], source: CardSource) -> bool {
         let mut is_news = false;
         for (at, (sid, card)) in cards.iter().enumerate() {
+            let is_current = source == CardSource::Leader || at == 0;
             let takes_it = match self.card(*sid) {
-                Some(known) => at < newer && known != card,
+                Some(known) => is_current && known != card,
                 None => true,
             };
             if takes_it && *sid != self.me() {

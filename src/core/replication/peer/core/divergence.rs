@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn no_tree_has_to_show_the_parts_of_a_failed_multi() {
+    fn a_tree_without_the_parts_of_a_failed_multi_still_includes_that_txn() {
         let parts = |last| Txn::Multi(vec![(OpCode::CREATE, create("/b")), last]);
         let tree = load(&[(1, create("/a"))]);
         let shows = |multi| shows(tree.tree().expect("a tree"), Zxid(2), &multi);

@@ -161,6 +161,7 @@ impl Core {
         self.drop_requests_if_none_held();
     }
 
+    /// Closes all held connections.
     pub(crate) fn abort_all_held(&mut self) {
         self.abort_held_if(|_| true);
     }

@@ -18,6 +18,7 @@ mod unloading;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub(super) use self::cards::CardSource;
 pub(super) use self::clients::{ServiceMode, is_claim};
 pub use self::data_limit::VoterTooSmall;
 pub(super) use self::held::{HeldSession, Upstream};
@@ -233,8 +234,8 @@ impl Core {
         self.outbox.push(Output::RoleStatus(Arc::new(self.role_status.clone())));
     }
 
-    /// Sessions cannot expire while this server does not serve or stands still, so that time makes no txn too old to be replayed
-    /// to persistent watches.
+    /// Resumes or interrupts the timeline, which decides which txns are too old to be replayed to persistent watches. Sessions
+    /// cannot expire while this server does not serve or stands still, so that time does not age a txn.
     pub(super) fn restart_timeline(&self, serves: bool) {
         let mut database = self.database.write();
         let last = database.last_zxid();

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_in_writes_brings_the_snapshot_forward_but_not_below_a_quarter() {
+    fn a_pause_in_writes_makes_a_snapshot_due_once_the_log_is_a_quarter_of_its_size() {
         for (logged_mib, is_due) in [(240, false), (320, true)] {
             let mut schedule = SnapshotSchedule::new(SnapshotConfig::default(), 0, 1);
             schedule.resize(1000 << 20);
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_has_failed_is_tried_again_as_soon_as_for_a_small_tree() {
+    fn a_failed_snapshot_is_retried_after_the_default_count_even_for_a_large_tree() {
         let mut schedule = SnapshotSchedule::new(SnapshotConfig::default(), 0, 1);
         schedule.resize(1 << 40);
         schedule.failed();

@@ -15,7 +15,7 @@ use crate::time::{Instant, Now};
 use crate::wire::ids::{LinkId, Zxid};
 
 /// A database that has replaced this server's, and is being written to disk.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 struct Installing {
     /// The number of the tree walk that writes it.
     walk: u64,
@@ -128,8 +128,8 @@ impl Core {
 
     /// Begins to write a snapshot file of a database that the log does not lead to. Returns the number of its tree walk.
     ///
-    /// A standalone server does not wait for space, because a restart
-    /// brings back the database that the operator wanted to replace, and with it the service.
+    /// A standalone server does not wait for space, because a restart brings back the database that the operator wanted to
+    /// replace, and with it the service.
     fn begin_installing(&mut self) -> Option<u64> {
         let start = self.snapshots.begin_file_walk(&mut self.database.write())?;
         Some(self.write_file(SnapshotStart { waits_for_space: self.members.membership.is_some(), ..start }))
@@ -171,14 +171,16 @@ impl Core {
         if durable.is_none() {
             self.snapshots.schedule.failed();
         }
-        if let Some(installing) = self.snapshots.installing.take_if(|installing| installing.walk == number) {
-            match durable {
-                Some(durable) => self.installed(&installing, durable),
-                None => {
-                    self.snapshots.installing = Some(installing);
-                    self.outbox.push(Output::Fail("cannot write the replacement database to disk".to_owned()));
-                }
+        let Some(installing) = self.snapshots.installing else { return };
+        if installing.walk != number {
+            return;
+        }
+        match durable {
+            Some(durable) => {
+                self.snapshots.installing = None;
+                self.installed(&installing, durable);
             }
+            None => self.outbox.push(Output::Fail("cannot write the replacement database to disk".to_owned())),
         }
     }
 

@@ -14,7 +14,7 @@ use crate::database::pipeline::{ClientConnection, Origin, SessionRequest, SyncOu
 use crate::database::storage::log_files::follows;
 use crate::metrics::{AdvancedSummary, Counter, Metrics, SampleBatch};
 use crate::replication::peer::clients::Clients;
-use crate::replication::peer::core::{Core, Upstream, txn_age};
+use crate::replication::peer::core::{CardSource, Core, Upstream, txn_age};
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::zab::{LearnerRequest, MoveMessage, Packet, PeerFeatures};
 use crate::time::{Instant, Now};
@@ -381,7 +381,7 @@ impl Learner {
                 return Err(Leave::to(successor, Some(self.leader), "the leader is shutting down and hands over to"));
             }
             Packet::Cards(ref cards) => {
-                core.learn_cards(cards, cards.len());
+                core.learn_cards(cards, CardSource::Leader);
                 if let Some(observers) = &serving.observers {
                     observers.send_cards(core, &packet);
                 }

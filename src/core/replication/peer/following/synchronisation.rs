@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::observers::Observers;
 use super::serving::Serving;
-use super::{LeaderEpoch, Learner, LearnerPhase, UNKNOWN_ORIGIN};
+use super::{LeaderEpoch, LeaderKind, Learner, LearnerPhase, UNKNOWN_ORIGIN};
 use crate::database::pipeline::{DatabaseBuilder, Origin};
 use crate::database::storage::epochs::EpochFile;
 use crate::database::storage::log_files::follows;
@@ -226,7 +226,7 @@ impl Learner {
         let LearnerPhase::AwaitingSync(epoch) = &mut self.phase else { return Ok(()) };
         if core.has_committed_after(zxid) {
             if epoch.history.is_some() {
-                return self.diverged(core, true);
+                return self.diverged(core, LeaderKind::WithEpochs);
             }
             // An Apache leader may only have a gap in the part of its log that it looks at (ZOOKEEPER-4925).
             let reason = format!(
@@ -287,8 +287,8 @@ impl Learner {
         }
         let epochs = synchronisation.epoch.history.as_ref();
         if core.has_diverged_from_snapshot(&load, epochs) {
-            let is_zkd = epochs.is_some();
-            return self.diverged(core, is_zkd);
+            let leader = synchronisation.epoch.leader_kind();
+            return self.diverged(core, leader);
         }
         core.set_damaged_files_aside();
         synchronisation.record_leader(core);

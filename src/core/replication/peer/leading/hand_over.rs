@@ -36,7 +36,14 @@ pub(super) struct Pause {
     /// Who has asked for the hand-over; `None` if the leader acts by itself.
     asker: Option<Asker>,
     /// Requests of learners, oldest first. After a hand-over the learners send them again (C3).
-    pub(super) deferred: Vec<(LinkId, Packet)>,
+    pub(super) deferred: Vec<DeferredRequest>,
+}
+
+/// A learner's REQUEST or REVALIDATE that has come during a pause.
+#[derive(Debug)]
+pub(super) struct DeferredRequest {
+    pub(super) link: LinkId,
+    pub(super) packet: Packet,
 }
 
 /// An operator's request for another leader, and where the verdict goes.
@@ -205,7 +212,7 @@ impl Leader {
         if !writes.is_empty() {
             self.writes(core, now, writes)?;
         }
-        for (link, packet) in pause.deferred {
+        for DeferredRequest { link, packet } in pause.deferred {
             // A learner that has connected again relies on its earlier connection being void (C3).
             if self.learners.contains_key(&link) {
                 self.request(core, now, link, packet)?;

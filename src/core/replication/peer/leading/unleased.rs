@@ -100,9 +100,9 @@ impl Leader {
             timed.retain(|_, until| *until > now.instant);
         }
         // An older observer master does not say who learns from it.
-        let has_silent_master = core.quorum().observer_master_port.is_some()
+        let has_older_master = core.quorum().observer_master_port.is_some()
             && serving().any(|learner| !learner.is_observer() && !learner.features.tracks_unleased());
-        if has_silent_master {
+        if has_older_master {
             let members = core.members();
             unleased.relayed.extend(members.servers().map(|(sid, _)| sid).filter(|sid| members.is_observer(*sid)));
         }
