@@ -93,6 +93,7 @@ impl Site {
         for _ in 0..ms / STEP_MS {
             while self.round() {}
             self.port.check_holders();
+            self.port.check_invariants();
             if !self.is_disk_stalled {
                 self.server.flush();
             }

@@ -81,6 +81,10 @@ impl World {
             self.write_client(node, conn);
         }
         self.process(node).client_port.check_holders();
+        self.process(node).client_port.check_invariants();
+        if let Some(sessions) = self.process(node).program.zkd().and_then(|peer| peer.sessions()) {
+            sessions.check_invariants();
+        }
         self.plan_turns(node);
     }
 

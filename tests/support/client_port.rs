@@ -201,6 +201,15 @@ impl ClientPort {
         taken
     }
 
+    /// Checks the invariants of all connections, and of the pools that they share.
+    pub(crate) fn check_invariants(&self) {
+        for connection in self.connections.values() {
+            connection.client.check_invariants(&connection.intake);
+        }
+        let connections = self.connections.values().map(|connection| (&*connection.client, &connection.intake));
+        self.admission.check_invariants(connections);
+    }
+
     /// A client that waits for its rate limit or for itself holds nothing. Call this after all connections have read.
     pub(crate) fn check_holders(&self) {
         let may_hold = |one: &Connection| {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 pub(super) use self::pool::{Overdraft, Pool, PoolShare};
 use self::rate_limits::RateLimits;
 use self::write_window::WriteWindow;
+use super::{ClientConnection, Intake};
 use crate::config::{Config, MemoryBudget, ServerRole};
 
 /// The smallest write window, in units of [`AdmissionControl::small_bytes`]. It has room for two writes of 512 KiB, so that one is
@@ -99,6 +100,34 @@ impl AdmissionControl {
 
     pub(super) const fn window_bytes_min(&self) -> usize {
         WINDOW_MIN * self.small_bytes
+    }
+
+    /// Checks the invariants of the pools, given all connections of the server. Only tests call this.
+    ///
+    /// # Panics
+    /// If one of them is violated.
+    pub fn check_invariants<'a>(&self, connections: impl Iterator<Item = (&'a ClientConnection, &'a Intake)>) {
+        let pools = [
+            &self.write_memory,
+            &self.read_memory,
+            &self.backlogs,
+            &self.writes,
+            &self.outstanding,
+            &self.long_reads,
+            &self.catch_ups,
+        ];
+        let mut sums = pools.map(|_| 0);
+        let mut add = |share: &PoolShare| {
+            let index = pools.iter().position(|pool| share.belongs_to(pool));
+            sums[index.expect("a share of this server's pools")] += share.amount;
+        };
+        for (connection, intake) in connections {
+            connection.visit_shares(&mut add);
+            intake.visit_shares(&mut add);
+        }
+        for (pool, sum) in pools.into_iter().zip(sums) {
+            pool.check_invariants(sum);
+        }
     }
 
     /// Whether any connection holds something that others may have to wait for.

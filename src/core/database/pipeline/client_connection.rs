@@ -8,6 +8,7 @@
 mod authentication;
 mod hold;
 mod info;
+mod invariants;
 mod long_read;
 mod pieces;
 mod queue;

@@ -247,6 +247,32 @@ impl Sessions {
         sets
     }
 
+    /// Checks the invariants of the sessions. Only tests call this.
+    ///
+    /// # Panics
+    /// If one of them is violated.
+    pub fn check_invariants(&self) {
+        for (id, session) in self.iter() {
+            // A session has exactly one bucket, `session.bucket`. Its entries in others are stale, and are skipped. Whatever sets
+            // that field adds the entry, and an entry leaves its bucket only for `overdue`, for a later bucket, or when the
+            // session begins to close. Without an entry, the session would never expire.
+            let is_in_bucket = self.buckets.get(&session.bucket).is_some_and(|ids| ids.contains(&id));
+            let is_overdue = self.overdue.contains(&(id, session.bucket));
+            assert!(session.closing || is_in_bucket || is_overdue, "[sessions] {id} is in no expiry bucket");
+        }
+        for (bucket, ids) in &self.buckets {
+            // A bucket is created with its first entry, and removed as a whole.
+            assert!(!ids.is_empty(), "[sessions] the bucket {bucket} is empty");
+            // `expire_next` removes all buckets that are due, and a new one is always in the future. Otherwise
+            // `next_deadline` would stay in the past, and the event loop would spin.
+            assert!(*bucket > self.expired_at, "[sessions] the bucket {bucket} was passed over");
+        }
+        for (id, bucket) in &self.overdue {
+            // Only `expire_next` adds to `overdue`, from the buckets that are due.
+            assert!(*bucket <= self.expired_at, "[sessions] {id} is overdue before its bucket is due");
+        }
+    }
+
     fn deadline(&self, session: &Session) -> Instant {
         self.bucket(session.heartbeat.heard_at(), session.timeout).max(session.bucket)
     }

@@ -87,6 +87,18 @@ impl Pool {
         self.0.lock().window.iter_mut().for_each(|window| window.flush_latency = latency);
     }
 
+    /// Checks the pool, of which all connections together hold or wait for `shared_out`.
+    pub(super) fn check_invariants(&self, shared_out: usize) {
+        let state = self.0.lock();
+        // Only a `PoolShare` changes these amounts, and dropping it gives its own back. So nothing leaks.
+        let queued: usize = state.queue.values().map(|(amount, _)| amount).sum();
+        assert_eq!(state.used + queued, shared_out, "[pool] the shares of the connections do not add up");
+        // Whatever makes room calls `grant`, so no connection waits needlessly.
+        if let Some((_, (amount, _))) = state.queue.first_key_value() {
+            assert!(!state.fits(*amount), "[pool] a connection waits although there is room");
+        }
+    }
+
     /// The amount that is granted.
     pub(super) fn used(&self) -> usize {
         self.0.lock().used
@@ -94,6 +106,10 @@ impl Pool {
 }
 
 impl PoolShare {
+    pub(super) fn belongs_to(&self, pool: &Pool) -> bool {
+        Arc::ptr_eq(&self.pool.0, &pool.0)
+    }
+
     pub(crate) fn is_granted(&mut self, overdraft: Overdraft) -> bool {
         let Some(place) = self.place else { return true };
         let mut state = self.pool.0.lock();

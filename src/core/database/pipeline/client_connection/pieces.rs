@@ -58,6 +58,25 @@ pub(super) struct OutputPieces {
 }
 
 impl OutputPieces {
+    /// A part of [`ClientConnection::check_invariants`](super::ClientConnection::check_invariants).
+    pub(super) fn check_invariants(&self) {
+        // `consume` subtracts exactly what was added for a piece, so the sums return to zero when all is sent.
+        let mut bytes = 0;
+        let mut memory = UnsentMemory::default();
+        for (piece, counted) in &self.pieces {
+            bytes += piece.len();
+            memory.own += ENTRY_BYTES;
+            match piece {
+                OutputPiece::Own(_) => memory.own += counted,
+                OutputPiece::Shared(_) => memory.shared += counted,
+            }
+        }
+        assert_eq!(self.bytes, bytes, "[connection] the unsent bytes are miscounted");
+        assert_eq!(self.memory, memory, "[connection] the memory of the unsent bytes is miscounted");
+        // The output from before a hold is at the front, and sending it reduces both numbers.
+        assert!(self.before_hold <= self.bytes, "[connection] withheld output would be sent");
+    }
+
     fn push(&mut self, piece: OutputPiece) {
         match piece {
             OutputPiece::Shared(bytes) => self.push_shared(&bytes),

@@ -29,7 +29,7 @@ pub(super) struct RequestBacklog {
     /// The pings that are not answered yet.
     pings: usize,
     /// For the bytes beyond those that every backlog may have. Nobody waits for this memory.
-    memory: Option<PoolShare>,
+    pub(super) memory: Option<PoolShare>,
     /// Whether the client has closed its side of the connection.
     pub(super) has_ended: bool,
     /// When the backlog began.

@@ -61,6 +61,36 @@ pub(super) struct PassedStages {
     pub(super) slot: Option<PoolShare>,
 }
 
+impl RequestTicket {
+    /// A part of [`ClientConnection::check_invariants`](super::ClientConnection::check_invariants).
+    pub(super) fn check_invariants(&self) {
+        // An admitted request is handled at once, and that takes its ticket.
+        assert!(!matches!(self.stage, RequestStage::Admitted), "[connection] an admitted request was not handled");
+        // `admit` gives the slot back whenever a later stage waits.
+        assert!(self.passed.slot.is_none(), "[connection] a request that waits counts as outstanding");
+        // The pools come after these two stages, so a client that is delayed cannot delay others.
+        if matches!(self.stage, RequestStage::AwaitingClaim | RequestStage::RateLimited { .. }) {
+            self.visit_shares(&mut |_| panic!("[waiting] a request that is delayed holds a part of a pool"));
+        }
+    }
+
+    /// Calls `visit` with each share of a pool that the request holds or waits for.
+    pub(super) fn visit_shares(&self, visit: &mut impl FnMut(&PoolShare)) {
+        let of_stage = match &self.stage {
+            RequestStage::AwaitingMemory { memory } | RequestStage::Receiving { memory, .. } => Some(memory),
+            RequestStage::Throttled { slot, .. } => slot.as_ref(),
+            RequestStage::AwaitingTurn { turn } => turn.as_ref(),
+            RequestStage::AwaitingClaim
+            | RequestStage::RateLimited { .. }
+            | RequestStage::AwaitingResponseRoom
+            | RequestStage::Admitted => None,
+        };
+        for share in [of_stage, self.passed._memory.as_ref(), self.passed.slot.as_ref()].into_iter().flatten() {
+            visit(share);
+        }
+    }
+}
+
 /// The result of one stage's function.
 enum Step {
     /// The request enters this stage at once.

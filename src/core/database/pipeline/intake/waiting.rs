@@ -7,7 +7,7 @@
 
 use super::backlog::RequestBacklog;
 use super::stages::{RequestStage, RequestTicket};
-use super::{IntakeTurn, frame_length};
+use super::{Intake, IntakeTurn, frame_length};
 use crate::database::pipeline::admission::{Overdraft, PoolShare};
 use crate::database::pipeline::{ConnectionState, LongRead, path_of_request};
 use crate::metrics::{AdvancedSummary, Counter};
@@ -164,6 +164,32 @@ impl Waiting {
             }
         }
         self.ticket.take()
+    }
+}
+
+impl Intake {
+    /// A part of [`ClientConnection::check_invariants`](super::ClientConnection::check_invariants).
+    pub(in crate::database::pipeline) fn check_invariants(&self) {
+        let Some(waiting) = &self.waiting else { return };
+        // Each turn ends by dropping an empty `Waiting`. Otherwise the connection would never take the fast path again.
+        assert!(!waiting.is_idle(), "[connection] an intake waits for nothing");
+        if let Some(ticket) = &waiting.ticket {
+            ticket.check_invariants();
+        }
+    }
+
+    /// Calls `visit` with each share of a pool that the intake holds or waits for.
+    pub(in crate::database::pipeline) fn visit_shares(&self, visit: &mut impl FnMut(&PoolShare)) {
+        let Some(waiting) = &self.waiting else { return };
+        if let Some(ticket) = &waiting.ticket {
+            ticket.visit_shares(visit);
+        }
+        if let Some(LongReadTicket { turn: Some(share), .. }) = &waiting.long_read {
+            visit(share);
+        }
+        if let Some(RequestBacklog { memory: Some(share), .. }) = &waiting.backlog {
+            visit(share);
+        }
     }
 }
 
