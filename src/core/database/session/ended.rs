@@ -10,7 +10,7 @@ use crate::wire::ids::SessionId;
 #[derive(Debug, Default)]
 pub struct EndedSessions {
     sessions: BTreeSet<SessionId>,
-    /// When each is forgotten.
+    /// When each session may be forgotten, in the order of their ends.
     expiries: VecDeque<(Instant, SessionId)>,
 }
 

@@ -14,12 +14,13 @@ use crate::wire::ids::Zxid;
 /// The activity of a session. Its connection and the event loop share it.
 #[derive(Debug, Default)]
 pub struct Heartbeat {
+    /// When the session was last active.
     heard_at: AtomicInstant,
     /// When `heard_at` was last read for a report to the leader.
     polled_at: AtomicInstant,
     /// The last activity that is known to be confirmed.
     leased_at: AtomicInstant,
-    /// The first activity after that. The last one would not do: that of a busy session is never confirmed yet.
+    /// The first activity after `leased_at`. The last activity would not do: that of a busy session is never confirmed yet.
     unconfirmed_at: AtomicInstant,
     /// The timeout in the session's createSession txn, which is all that a new leader knows, ms. 0: the session needs no lease.
     logged_timeout_ms: AtomicU32,
@@ -33,10 +34,11 @@ impl Heartbeat {
         self.local_start.store(last.0, Relaxed);
     }
 
-    /// See [`Heartbeat::begin_locally`].
+    /// The txn after which the session began as a local one; `None` if it did not, or if there was no txn before it.
     #[must_use]
     pub fn local_start(&self) -> Option<Zxid> {
-        Some(Zxid(self.local_start.load(Relaxed))).filter(|zxid| *zxid > Zxid::ZERO)
+        let start = Zxid(self.local_start.load(Relaxed));
+        if start > Zxid::ZERO { Some(start) } else { None }
     }
 
     /// Notes that the session is active.
@@ -86,6 +88,7 @@ impl Heartbeat {
         };
         let end = self.lease_end(confirmed_at, timeout);
         let at = self.note_request(now);
+        // `lease_end` has moved the lease to the activity that is confirmed by now, so this request is the first that is not.
         if self.unconfirmed_at.load(Relaxed) < confirmed_at {
             self.unconfirmed_at.store(at, Relaxed);
         }
@@ -98,10 +101,18 @@ impl Heartbeat {
         if logged_timeout == Millis::ZERO {
             return None;
         }
-        let confirmed = [self.heard_at(), self.unconfirmed_at.load(Relaxed)].into_iter().find(|at| *at < confirmed_at);
-        let leased_at = self.leased_at.load(Relaxed).max(confirmed.unwrap_or(Instant::ORIGIN));
+        let heard_at = self.heard_at();
+        let unconfirmed_at = self.unconfirmed_at.load(Relaxed);
+        // The lease moves to the latest known activity that is confirmed by now.
+        let mut leased_at = self.leased_at.load(Relaxed);
+        if heard_at < confirmed_at {
+            leased_at = leased_at.max(heard_at);
+        } else if unconfirmed_at < confirmed_at {
+            leased_at = leased_at.max(unconfirmed_at);
+        }
         self.leased_at.store(leased_at, Relaxed);
         let under_this_leader = leased_at + timeout.duration();
+        // A later leader begins after the confirmation, and then gives each session the whole timeout that is in the log.
         let under_a_later_leader = confirmed_at.max(leased_at) + logged_timeout;
         Some(under_this_leader.min(under_a_later_leader))
     }
@@ -159,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_leader_may_know_only_a_shorter_timeout() {
+    fn a_lease_ends_earlier_if_the_log_has_a_shorter_timeout() {
         assert_eq!(first_refusal(&leased(SessionTimeout(2000)), 1000, 10_500), Some(13_000));
     }
 

@@ -18,9 +18,7 @@ pub fn password(session: SessionId) -> [u8; PASSWORD_LENGTH] {
         state = state.wrapping_mul(MULTIPLIER).wrapping_add(0xB) & MASK;
         // Java's `nextBytes` takes each 32-bit number low byte first.
         let number = (state >> 16) as u32;
-        for (shift, byte) in (0..).step_by(8).zip(word) {
-            *byte = (number >> shift) as u8;
-        }
+        word.copy_from_slice(&number.to_le_bytes());
     }
     password
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::Heartbeat;
-use crate::time::{Instant, Millis, Now, SessionTimeout};
+use crate::time::{Instant, Millis, Now, SessionTimeout, earliest};
 use crate::wire::id_table::{HasId, IdTable};
 use crate::wire::ids::{ConnectionId, LinkId, SessionId, Zxid};
 
@@ -64,6 +64,14 @@ pub struct Session {
     /// Shared with the connection.
     pub heartbeat: Arc<Heartbeat>,
     id: SessionId,
+    /// The bucket in which the session is checked next. Entries for it in other buckets are stale.
+    bucket: Instant,
+}
+
+/// A session as it was found in a bucket. It is stale if the session has since moved to another one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct BucketEntry {
+    id: SessionId,
     bucket: Instant,
 }
 
@@ -100,33 +108,44 @@ impl Session {
 pub struct Sessions {
     tick: Millis,
     by_id: IdTable<Box<Session>>,
+    /// By the time at which they are due. Removing an entry would need a search, so stale ones stay until then.
     buckets: BTreeMap<Instant, Vec<SessionId>>,
-    /// The sessions that were silent when their bucket was due, with that bucket. They are not closing yet.
-    overdue: VecDeque<(SessionId, Instant)>,
+    /// The sessions that were silent when their bucket was due. They are not closing yet.
+    overdue: VecDeque<BucketEntry>,
     /// The time of the last call of [`Sessions::expire_next`].
-    expired_at: Instant,
+    expired_at: Option<Instant>,
 }
 
 impl Sessions {
     /// No sessions; `tick` is `tickTime`.
     #[must_use]
     pub fn new(tick: Millis) -> Self {
-        let (by_id, buckets, overdue) = Default::default();
-        Self { tick: tick.max(Millis(1)), by_id, buckets, overdue, expired_at: Instant::ORIGIN }
+        Self {
+            tick: tick.max(Millis(1)),
+            by_id: IdTable::default(),
+            buckets: BTreeMap::new(),
+            overdue: VecDeque::new(),
+            expired_at: None,
+        }
     }
 
     /// Adds a session, or changes the timeout of an existing one. Either way it counts as active now.
     pub fn track(&mut self, now: Now, id: SessionId, timeout: SessionTimeout) -> &mut Session {
-        self.track_until(now, id, timeout, Instant::ORIGIN)
+        let bucket = self.bucket(now.instant, timeout);
+        self.track_in(bucket, now, id, timeout)
     }
 
-    /// The same, but the session expires no earlier than it would have. Another server may have a lease until then.
+    /// Like [`Sessions::track`], but the session expires no earlier than it would have. Another server may have a lease until then.
     pub fn extend(&mut self, now: Now, id: SessionId, timeout: SessionTimeout) -> &mut Session {
-        self.track_until(now, id, timeout, self.get(id).map_or(Instant::ORIGIN, |old| self.deadline(old)))
+        let mut bucket = self.bucket(now.instant, timeout);
+        if let Some(known) = self.get(id) {
+            bucket = bucket.max(self.deadline(known));
+        }
+        self.track_in(bucket, now, id, timeout)
     }
 
-    fn track_until(&mut self, now: Now, id: SessionId, timeout: SessionTimeout, earliest: Instant) -> &mut Session {
-        let bucket = self.bucket(now.instant, timeout).max(earliest);
+    /// Puts a session into `bucket` if it is new, or if its timeout gets shorter.
+    fn track_in(&mut self, bucket: Instant, now: Now, id: SessionId, timeout: SessionTimeout) -> &mut Session {
         let buckets = &mut self.buckets;
         let session = self.by_id.get_or_insert_with(id, || {
             buckets.entry(bucket).or_default().push(id);
@@ -144,8 +163,10 @@ impl Sessions {
             })
         });
         session.heartbeat.touch(now.instant);
+        let is_shorter = timeout < session.timeout;
+        session.timeout = timeout;
         // A longer timeout takes effect when the old bucket is due.
-        if timeout < std::mem::replace(&mut session.timeout, timeout) && bucket != session.bucket {
+        if is_shorter && bucket != session.bucket {
             session.bucket = bucket;
             buckets.entry(bucket).or_default().push(id);
         }
@@ -188,29 +209,47 @@ impl Sessions {
     /// When [`Sessions::expire_next`] is due next.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
-        let overdue_at = (!self.overdue.is_empty()).then_some(self.expired_at + Millis(1));
-        self.buckets.keys().next().copied().into_iter().chain(overdue_at).min()
+        let first_bucket = self.buckets.keys().next().copied();
+        if self.overdue.is_empty() {
+            return first_bucket;
+        }
+        // The last call has left overdue sessions. They get the next millisecond, so that other work comes in between.
+        let next_slice_at = self.expired_at? + Millis(1);
+        Some(earliest(next_slice_at, first_bucket))
     }
 
     /// Marks the next expired session as closing, and returns it. Those that are found together come in the order of their ids. The
-    /// caller may stop at any time: a session that is active again before its turn does not expire. One for which `may_expire`
+    /// caller may stop at any time: a session that is active again before it is returned does not expire. One for which `may_expire`
     /// is false is due again after a quarter of a tick.
     pub fn expire_next(&mut self, now: Now, may_expire: &impl Fn(&Session) -> bool) -> Option<SessionId> {
-        self.expired_at = now.instant;
-        let mut found = Vec::new();
-        while let Some(due) = self.buckets.first_entry().filter(|due| *due.key() <= now.instant) {
-            let (at, ids) = due.remove_entry();
-            found.extend(ids.into_iter().map(|id| (id, at)).filter(|entry| self.is_expired(now, *entry, may_expire)));
-        }
-        found.sort_unstable();
-        self.overdue.extend(found);
-        while let Some(entry @ (id, _)) = self.overdue.pop_front() {
-            if self.is_expired(now, entry, may_expire) {
-                self.get_mut(id)?.closing = true;
-                return Some(id);
+        self.expired_at = Some(now.instant);
+        self.empty_due_buckets(now, may_expire);
+        while let Some(entry) = self.overdue.pop_front() {
+            // The session may have been active since it was found.
+            if self.check_expiry(now, entry, may_expire) {
+                self.get_mut(entry.id)?.closing = true;
+                return Some(entry.id);
             }
         }
         None
+    }
+
+    /// Moves each session of the buckets that are due to `overdue`, or to a later bucket.
+    fn empty_due_buckets(&mut self, now: Now, may_expire: &impl Fn(&Session) -> bool) {
+        let mut found = Vec::new();
+        while let Some(first) = self.buckets.first_entry()
+            && *first.key() <= now.instant
+        {
+            let (bucket, ids) = first.remove_entry();
+            for id in ids {
+                let entry = BucketEntry { id, bucket };
+                if self.check_expiry(now, entry, may_expire) {
+                    found.push(entry);
+                }
+            }
+        }
+        found.sort_unstable();
+        self.overdue.extend(found);
     }
 
     /// Marks a slice of the expired sessions as closing, and returns them.
@@ -218,20 +257,25 @@ impl Sessions {
         std::iter::from_fn(|| self.expire_next(now, &|_| true)).take(SLICE_SESSIONS).collect()
     }
 
-    /// Checks a session that was taken from the bucket `at`. If it was active meanwhile, it moves to a later bucket.
-    fn is_expired(&mut self, now: Now, (id, at): (SessionId, Instant), may_expire: &impl Fn(&Session) -> bool) -> bool {
-        let Some(session) = self.by_id.get_mut(id).filter(|session| session.bucket == at && !session.closing) else {
+    /// Returns whether a session that was taken from its bucket has expired. If it was active meanwhile, or may not expire yet, it
+    /// moves to a later bucket.
+    fn check_expiry(&mut self, now: Now, entry: BucketEntry, may_expire: &impl Fn(&Session) -> bool) -> bool {
+        let Some(session) = self.by_id.get_mut(entry.id) else { return false };
+        let is_stale = session.bucket != entry.bucket;
+        if is_stale || session.closing {
             return false;
-        };
-        let bucket = match (session.heartbeat.heard_at() + session.timeout.duration()).next_tick(self.tick) {
-            due if due <= now.instant && !may_expire(session) => now.instant.next_tick(self.tick.div_ceil(4)),
-            due => due,
-        };
-        if bucket > now.instant {
-            session.bucket = bucket;
-            self.buckets.entry(bucket).or_default().push(id);
         }
-        bucket <= now.instant
+        let timeout_ends_at = session.heartbeat.heard_at() + session.timeout.duration();
+        let deadline = timeout_ends_at.next_tick(self.tick);
+        session.bucket = if deadline > now.instant {
+            deadline
+        } else if may_expire(session) {
+            return true;
+        } else {
+            now.instant.next_tick(self.tick.div_ceil(4))
+        };
+        self.buckets.entry(session.bucket).or_default().push(entry.id);
+        false
     }
 
     /// For each tick, the sessions that will expire then unless they become active again, in the order of their ids.
@@ -257,7 +301,7 @@ impl Sessions {
             // that field adds the entry, and an entry leaves its bucket only for `overdue`, for a later bucket, or when the
             // session begins to close. Without an entry, the session would never expire.
             let is_in_bucket = self.buckets.get(&session.bucket).is_some_and(|ids| ids.contains(&id));
-            let is_overdue = self.overdue.contains(&(id, session.bucket));
+            let is_overdue = self.overdue.contains(&BucketEntry { id, bucket: session.bucket });
             assert!(session.closing || is_in_bucket || is_overdue, "[sessions] {id} is in no expiry bucket");
         }
         for (bucket, ids) in &self.buckets {
@@ -265,18 +309,23 @@ impl Sessions {
             assert!(!ids.is_empty(), "[sessions] the bucket {bucket} is empty");
             // `expire_next` removes all buckets that are due, and a new one is always in the future. Otherwise
             // `next_deadline` would stay in the past, and the event loop would spin.
-            assert!(*bucket > self.expired_at, "[sessions] the bucket {bucket} was passed over");
+            assert!(self.expired_at.is_none_or(|at| *bucket > at), "[sessions] the bucket {bucket} was passed over");
         }
-        for (id, bucket) in &self.overdue {
+        for BucketEntry { id, bucket } in &self.overdue {
             // Only `expire_next` adds to `overdue`, from the buckets that are due.
-            assert!(*bucket <= self.expired_at, "[sessions] {id} is overdue before its bucket is due");
+            assert!(
+                self.expired_at.is_some_and(|at| *bucket <= at),
+                "[sessions] {id} is overdue before its bucket is due"
+            );
         }
     }
 
+    /// When a session expires unless it becomes active again.
     fn deadline(&self, session: &Session) -> Instant {
         self.bucket(session.heartbeat.heard_at(), session.timeout).max(session.bucket)
     }
 
+    /// The bucket for a session that was last active at `heard_at`.
     fn bucket(&self, heard_at: Instant, timeout: SessionTimeout) -> Instant {
         (heard_at + timeout.duration()).next_tick(self.tick)
     }
@@ -321,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn many_sessions_expire_in_slices_unless_they_return_before_their_turn() {
+    fn many_sessions_expire_in_slices_unless_they_return_before_their_slice() {
         let mut sessions = Sessions::new(Millis(2000));
         for id in 1..=1002 {
             sessions.track(at(0), SessionId(id), SessionTimeout(4000));
