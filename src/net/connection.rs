@@ -72,7 +72,7 @@ pub(super) struct ConnectionIo {
     is_in_unread_total: bool,
     /// Whether the socket has taken output since that total was last updated.
     has_sent: bool,
-    /// Whether the socket has taken output since the intake's last turn.
+    /// Whether the socket has taken output since the intake's last pass.
     has_taken_output: bool,
     /// Whether the first bytes have arrived and were not a four-letter word.
     is_protocol_client: bool,
@@ -80,7 +80,7 @@ pub(super) struct ConnectionIo {
     is_counted: bool,
     /// Whether other connections are served before the next step.
     must_yield: bool,
-    /// Runs until the intake's next turn is due.
+    /// Runs until the intake's next pass is due.
     intake_timer: Option<Pin<Box<Sleep>>>,
     /// Set while a four-letter word is answered in slices.
     report: Option<Box<report::ReportOutput>>,
@@ -160,7 +160,7 @@ impl ConnectionIo {
                 return Pin::new(&mut self.stream).poll_flush(cx);
             }
             if self.output.is_empty() {
-                ready!(self.write_pieces(cx))?;
+                ready!(self.write_chunks(cx))?;
             } else {
                 self.sent += ready!(write_some(&mut self.stream, cx, &self.output[self.sent..]))?;
             }
@@ -174,16 +174,16 @@ impl ConnectionIo {
         Poll::Pending
     }
 
-    /// Sends some of the connection's pieces through the thread's buffer, so that a slow client keeps no copy of them.
+    /// Sends some of the connection's chunks through the thread's buffer, so that a slow client keeps no copy of them.
     #[cold]
-    fn write_pieces(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn write_chunks(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Some(socket) = self.stream.socket() {
             ready!(socket.poll_write_ready(cx))?;
         }
         SHARED_BUFFER.with_borrow_mut(|buffer| {
-            let length = self.connection.lock().peek_pieces(buffer);
+            let length = self.connection.lock().peek_chunks(buffer);
             let sent = ready!(write_some(&mut self.stream, cx, &buffer[..length]))?;
-            self.connection.lock().consume_pieces(sent);
+            self.connection.lock().consume_chunks(sent);
             Poll::Ready(Ok(()))
         })
     }
@@ -210,7 +210,7 @@ impl ConnectionIo {
         }
     }
 
-    /// Takes the next output buffer from the connection, unless pieces come first; false if there is nothing to send.
+    /// Takes the next output buffer from the connection, unless chunks come first; false if there is nothing to send.
     fn next_buffer(&mut self, cx: &Context<'_>) -> bool {
         let sent = std::mem::take(&mut self.output);
         self.sent = 0;
@@ -221,9 +221,9 @@ impl ConnectionIo {
             SPARE_OUTPUT.set(sent);
         }
         state.set_waker(cx.waker());
-        // The event loop may have added the pieces to the total already.
-        self.is_in_unread_total |= state.has_pieces();
-        if state.has_pieces() && self.framing.is_none() {
+        // The event loop may have added the chunks to the total already.
+        self.is_in_unread_total |= state.has_chunks();
+        if state.has_chunks() && self.framing.is_none() {
             return true;
         }
         self.output = if state.has_out() { state.take_out() } else { Vec::new() };

@@ -32,7 +32,7 @@ impl Site {
     fn new(memory_bytes: usize) -> Self {
         let server = Server::new();
         let settings = Config::default();
-        let admission = AdmissionControl::scaled(16 << 10, (memory_bytes, 0), &settings);
+        let admission = AdmissionControl::scaled(16 << 10, memory_bytes, 0, &settings);
         let mut port = ClientPort::with_limits(Arc::clone(&server.database), admission, settings);
         port.serves = true;
         let connection = port.open(CLIENT);

@@ -31,7 +31,7 @@ impl Site {
     fn new(lines: &str) -> Self {
         let (server, settings) =
             (Server::new(), Config::parse("zoo.cfg", &format!("dataDir=/d\n{lines}"), &[]).expect("valid"));
-        let admission = AdmissionControl::scaled(16 << 10, (3 * LARGE, 0), &settings);
+        let admission = AdmissionControl::scaled(16 << 10, 3 * LARGE, 0, &settings);
         let mut port = ClientPort::with_limits(Arc::clone(&server.database), admission, settings);
         port.serves = true;
         Self { server, port, is_disk_stalled: false, heard: BTreeMap::new() }

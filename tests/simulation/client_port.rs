@@ -33,7 +33,7 @@ impl World {
         ];
         let settings =
             Config::parse_embedded(&lines.map(|(key, value)| (key.to_owned(), value))).expect("valid settings");
-        let admission = AdmissionControl::scaled(random.usize(8..16), (random.usize(50..500), 1000), &settings);
+        let admission = AdmissionControl::scaled(random.usize(8..16), random.usize(50..500), 1000, &settings);
         ClientPort::with_limits(database, admission, settings)
     }
 

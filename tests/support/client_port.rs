@@ -59,7 +59,7 @@ impl ClientPort {
     /// With so much memory that no request of a test waits.
     pub(crate) fn new(database: SharedDatabase) -> Self {
         let settings = Config::default();
-        Self::with_limits(database, AdmissionControl::scaled(16 << 10, (1 << 30, 1 << 30), &settings), settings)
+        Self::with_limits(database, AdmissionControl::scaled(16 << 10, 1 << 30, 1 << 30, &settings), settings)
     }
 
     pub(crate) fn with_limits(database: SharedDatabase, admission: AdmissionControl, settings: Config) -> Self {
@@ -145,10 +145,10 @@ impl ClientPort {
         }
         let database = self.database.read();
         let mut give = |intake: &mut Intake, input| {
-            let mut turn = intake.turn(context, &database, input);
+            let mut pass = intake.begin_pass(context, &database, input);
             let wall = WallTime::from_unix_millis(now.as_millis().cast_signed());
-            while turn.advance(Now { instant: now, wall }) {}
-            let mut outcome = turn.end(now);
+            while pass.advance(Now { instant: now, wall }) {}
+            let mut outcome = pass.end(now);
             let mut state = client.lock();
             record.after_turn(&outcome, &state, now);
             match outcome.connect_request.take() {

@@ -42,17 +42,17 @@ impl ConnectionIo {
         intake.is_idle(&context)
     }
 
-    /// Gives the connection a turn. Returns how many bytes it can take; `None` if it may have something to send first.
+    /// Makes one pass of the intake. Returns how many bytes it can take; `None` if it may have something to send first.
     pub(super) fn process(&mut self, input: Option<&[u8]>, cx: &mut Context<'_>) -> Option<usize> {
         let (intake, context, server) = self.intake(cx.waker());
         let database = server.database.read();
-        let mut turn = intake.turn(context, &database, input);
+        let mut pass = intake.begin_pass(context, &database, input);
         let mut now = server.clock.now();
         let began_at = now.instant;
-        while turn.advance(now) && now.instant < began_at + LOCKED_MAX {
+        while pass.advance(now) && now.instant < began_at + LOCKED_MAX {
             now = server.clock.now();
         }
-        let outcome = turn.end(now.instant);
+        let outcome = pass.end(now.instant);
         let mut wake = Vec::new();
         database.close_largest_watchers(&mut wake);
         drop(database);

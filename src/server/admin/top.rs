@@ -10,7 +10,7 @@ use super::json::{Fields, Json, field};
 use super::path_reader::PathReader;
 use super::top_cache::{ClientCounts, ClientRates, LargeZnodes};
 use super::view::ServerView;
-use crate::database::pipeline::{ClientConnection, ConnectionInfo, RequestStage, SlowRequest};
+use crate::database::pipeline::{ClientConnection, ConnectionInfo, PathRate, RequestStage, SlowRequest};
 use crate::time::{Instant, Millis, WallTime};
 use crate::wire::ids::SessionId;
 
@@ -30,8 +30,8 @@ pub(super) fn top(view: &ServerView, reader: PathReader<'_>) -> Fields {
     let now = view.clock.now().instant;
     let connections = view.connections.all();
     let busy = view.statistics.activity.busy_paths(ROWS_MAX, now);
-    let paths = |rows: Vec<(String, f64, f64)>| {
-        let row = |(path, requests, bytes): (String, f64, f64)| {
+    let paths = |rows: Vec<PathRate>| {
+        let row = |PathRate { path, requests, bytes }| {
             object(vec![
                 field("path", shown(&path)),
                 field("requests", requests.round() as u64),

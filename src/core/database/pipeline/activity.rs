@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
 
+use super::statistics::RequestTimes;
 use crate::metrics::{Count, TopList};
 use crate::time::{Instant, Millis};
 use crate::wire::ids::SessionId;
@@ -62,10 +63,21 @@ pub enum RequestStage {
 /// Requests of the last seconds, by path.
 #[derive(Clone, Debug, Default)]
 pub struct BusyPaths {
-    /// The busiest paths first, each with its requests and their bytes per second.
-    pub paths: Vec<(String, f64, f64)>,
-    /// The same for the children of the root, with everything below them.
-    pub prefixes: Vec<(String, f64, f64)>,
+    /// The busiest paths, the busiest first.
+    pub paths: Vec<PathRate>,
+    /// The busiest children of the root, each with everything below it.
+    pub prefixes: Vec<PathRate>,
+}
+
+/// The estimated load on one path.
+#[derive(Clone, Debug)]
+pub struct PathRate {
+    /// The path, truncated if it is long.
+    pub path: String,
+    /// Requests per second.
+    pub requests: f64,
+    /// Bytes of requests per second.
+    pub bytes: f64,
 }
 
 /// The activity of all clients of a server.
@@ -73,20 +85,29 @@ pub struct BusyPaths {
 pub struct Activity {
     windows: Mutex<Windows>,
     slow: Mutex<VecDeque<SlowRequest>>,
-    /// The last slow flush of the log: when it ended, and how long it took.
-    slow_flush: Mutex<(Instant, Millis)>,
+    last_slow_flush: Mutex<SlowFlush>,
     in_ensemble: AtomicBool,
 }
 
-/// The address and the session of a client.
-pub(super) type ClientKey = (SocketAddr, SessionId);
+/// A flush of the transaction log. The default, which took no time, explains no slow write.
+#[derive(Clone, Copy, Debug, Default)]
+struct SlowFlush {
+    ended_at: Instant,
+    took: Millis,
+}
 
 #[derive(Debug)]
 struct Windows {
     began_at: Instant,
     current: Window,
-    /// The previous window and its length.
-    last: Option<(Window, Millis)>,
+    /// The window before `current`, from which rates are reported.
+    last: Option<EndedWindow>,
+}
+
+#[derive(Debug)]
+struct EndedWindow {
+    counts: Window,
+    length: Millis,
 }
 
 #[derive(Clone, Debug)]
@@ -107,7 +128,7 @@ impl Default for Activity {
         Self {
             windows: Mutex::new(windows),
             slow: Mutex::default(),
-            slow_flush: Mutex::default(),
+            last_slow_flush: Mutex::default(),
             in_ensemble: AtomicBool::new(false),
         }
     }
@@ -116,7 +137,9 @@ impl Default for Activity {
 /// Whether the request with this number is counted by path. The counted numbers are spread, because clients often
 /// repeat a pattern of requests.
 pub(super) const fn is_sampled(number: u64) -> bool {
-    number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58 == 0
+    // Fibonacci hashing: the multiplier is 2^64 divided by the golden ratio.
+    let hash = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    hash >> (u64::BITS - SAMPLED.ilog2()) == 0
 }
 
 impl Activity {
@@ -125,47 +148,40 @@ impl Activity {
     pub fn count(&self, op: OpCode, body: &[u8], now: Instant) {
         let Some(path) = path_of(op, body) else { return };
         let mut windows = self.windows.lock();
-        windows.turn(now);
+        windows.rotate(now);
         let bytes = body.len() as u64;
         windows.current.paths.add(&path, bytes);
+        // The child of the root: all before the second slash.
         let prefix = path[1..].find('/').map_or(&*path, |end| &path[..=end]);
         windows.current.prefixes.add(prefix, bytes);
     }
 
     /// Records a slow read. The tree is in memory, so the read must have waited for other requests.
     #[cold]
-    pub(super) fn note_slow_read(
-        &self,
-        (client, session): ClientKey,
-        op: OpCode,
-        body: &[u8],
-        (at, took): (Instant, Millis),
-    ) {
+    pub(super) fn note_slow_read(&self, client: SocketAddr, session: SessionId, times: RequestTimes, body: &[u8]) {
+        let RequestTimes { op, answered_at: at, .. } = times;
         // Pings are ignored: after a pause of the whole server all of them are late.
-        if op != OpCode::PING {
-            self.note_slow(SlowRequest {
-                at,
-                op,
-                path: path_of(op, body),
-                client,
-                session,
-                took,
-                stage: RequestStage::Queue,
-            });
+        if op == OpCode::PING {
+            return;
         }
+        let path = path_of(op, body);
+        let took = times.latency();
+        self.note_slow(SlowRequest { at, op, path, client, session, took, stage: RequestStage::Queue });
     }
 
     /// Records a slow write.
     #[cold]
     pub(super) fn note_slow_write(
         &self,
-        (client, session): ClientKey,
-        op: OpCode,
+        client: SocketAddr,
+        session: SessionId,
+        times: RequestTimes,
         path: Option<&str>,
-        (at, took): (Instant, Millis),
     ) {
-        let stage = self.stage_of_write(at - took, took);
-        let path = path.map(|path| cut(path).to_owned());
+        let RequestTimes { op, received_at, answered_at: at } = times;
+        let took = times.latency();
+        let stage = self.stage_of_write(received_at, took);
+        let path = path.map(|path| abbreviate(path).to_owned());
         self.note_slow(SlowRequest { at, op, path, client, session, took, stage });
     }
 
@@ -179,7 +195,7 @@ impl Activity {
 
     /// Notes a slow flush of the transaction log.
     pub fn note_slow_flush(&self, ended_at: Instant, took: Millis) {
-        *self.slow_flush.lock() = (ended_at, took);
+        *self.last_slow_flush.lock() = SlowFlush { ended_at, took };
     }
 
     /// Notes that the server is a member of an ensemble: its writes also wait for other servers.
@@ -189,11 +205,14 @@ impl Activity {
 
     /// Returns where a slow write has spent most of its time.
     fn stage_of_write(&self, received_at: Instant, took: Millis) -> RequestStage {
-        let (ended_at, flush) = *self.slow_flush.lock();
-        match () {
-            () if ended_at + FLUSH_TIME_ERROR >= received_at && flush >= took / 2 => RequestStage::Log,
-            () if self.in_ensemble.load(Relaxed) => RequestStage::Quorum,
-            () => RequestStage::Queue,
+        let flush = *self.last_slow_flush.lock();
+        let overlaps_flush = flush.ended_at + FLUSH_TIME_ERROR >= received_at;
+        if overlaps_flush && flush.took >= took / 2 {
+            RequestStage::Log
+        } else if self.in_ensemble.load(Relaxed) {
+            RequestStage::Quorum
+        } else {
+            RequestStage::Queue
         }
     }
 
@@ -207,26 +226,28 @@ impl Activity {
     #[must_use]
     pub fn busy_paths(&self, limit: usize, now: Instant) -> BusyPaths {
         let mut windows = self.windows.lock();
-        windows.turn(now);
-        let Some((window, length)) = &windows.last else { return BusyPaths::default() };
-        let factor = (SAMPLED * 1000) as f64 / length.0.max(1) as f64;
-        let rates = |list: &TopList| {
-            let rate = |(path, Count { times, bytes }): (&str, Count)| {
-                (path.to_owned(), times as f64 * factor, bytes as f64 * factor)
-            };
-            list.top(limit).into_iter().map(rate).collect()
+        windows.rotate(now);
+        let Some(EndedWindow { counts, length }) = &windows.last else { return BusyPaths::default() };
+        // Each sample stands for `SAMPLED` requests, and the length is in milliseconds.
+        let rate_per_sample = (SAMPLED * 1000) as f64 / length.0.max(1) as f64;
+        let rate = |(path, count): (&str, Count)| PathRate {
+            path: path.to_owned(),
+            requests: count.times as f64 * rate_per_sample,
+            bytes: count.bytes as f64 * rate_per_sample,
         };
-        BusyPaths { paths: rates(&window.paths), prefixes: rates(&window.prefixes) }
+        let rates = |list: &TopList| list.top(limit).into_iter().map(rate).collect();
+        BusyPaths { paths: rates(&counts.paths), prefixes: rates(&counts.prefixes) }
     }
 }
 
 impl Windows {
-    fn turn(&mut self, now: Instant) {
+    /// Begins a new window if the current one is long enough.
+    fn rotate(&mut self, now: Instant) {
         let length = now.since(self.began_at);
         if length >= WINDOW {
             let ended = std::mem::replace(&mut self.current, Window::new());
             // After a long time without counted requests the window is too long for useful rates.
-            self.last = (length < 2 * WINDOW).then_some((ended, length));
+            self.last = if length < 2 * WINDOW { Some(EndedWindow { counts: ended, length }) } else { None };
             self.began_at = now;
         }
     }
@@ -246,15 +267,17 @@ pub fn path_of_request(frame: &[u8]) -> Option<String> {
 /// The path at the beginning of a request, truncated if it is long. A multi has several paths, and is attributed to none of
 /// them.
 fn path_of(op: OpCode, body: &[u8]) -> Option<String> {
-    let others =
+    let without_one_path =
         [OpCode::MULTI, OpCode::MULTI_READ, OpCode::RECONFIG, OpCode::CLOSE_SESSION, OpCode::PING, OpCode::WHO_AM_I];
-    let has_path = matches!(op.kind(), OpKind::Read | OpKind::Write) && !others.contains(&op);
-    let (_, path) = text(body).ok().filter(|_| has_path)?;
-    path.starts_with('/').then(|| cut(&path).to_owned())
+    if !matches!(op.kind(), OpKind::Read | OpKind::Write) || without_one_path.contains(&op) {
+        return None;
+    }
+    let (_, path) = text(body).ok()?;
+    if path.starts_with('/') { Some(abbreviate(&path).to_owned()) } else { None }
 }
 
 /// The beginning of a path, for logs and reports.
-pub(super) fn cut(path: &str) -> &str {
+pub(super) fn abbreviate(path: &str) -> &str {
     &path[..path.floor_char_boundary(PATH_BYTES_MAX)]
 }
 
@@ -276,9 +299,9 @@ mod tests {
         (0..100).for_each(|_| activity.count(OpCode::GET_DATA, &get("/app/a"), Instant::from_millis(110_000)));
         (0..50).for_each(|_| activity.count(OpCode::EXISTS, &get("/app/b"), Instant::from_millis(111_000)));
         let busy = activity.busy_paths(2, Instant::from_millis(120_000));
-        let rates: Vec<_> = busy.paths.iter().map(|(path, requests, _)| (&**path, requests.round())).collect();
+        let rates: Vec<_> = busy.paths.iter().map(|rate| (&*rate.path, rate.requests.round())).collect();
         assert_eq!(rates, [("/app/a", 640.0), ("/app/b", 320.0)]);
-        assert_eq!((busy.prefixes.len(), &*busy.prefixes[0].0), (1, "/app"));
+        assert_eq!((busy.prefixes.len(), &*busy.prefixes[0].path), (1, "/app"));
         assert!(activity.busy_paths(2, Instant::from_millis(200_000)).paths.is_empty(), "nothing has happened lately");
     }
 

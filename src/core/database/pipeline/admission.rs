@@ -7,6 +7,7 @@ mod write_window;
 use std::sync::Arc;
 
 pub(super) use self::pool::{Overdraft, Pool, PoolShare};
+pub(super) use self::rate_limits::RateExcess;
 use self::rate_limits::RateLimits;
 use self::write_window::WriteWindow;
 use super::{ClientConnection, Intake};
@@ -31,7 +32,8 @@ impl ClientLimits {
     #[must_use]
     pub fn new(settings: &Arc<Config>) -> Self {
         let voters = i64::try_from(settings.members.count(ServerRole::Participant)).unwrap_or(i64::MAX);
-        let outstanding_max = (settings.outstanding_max / (voters - 1).max(1)).max(1);
+        let followers = (voters - 1).max(1);
+        let outstanding_max = (settings.outstanding_max / followers).max(1);
         Self { settings: Arc::clone(settings), outstanding_max, rates: RateLimits::new(settings) }
     }
 
@@ -48,16 +50,17 @@ pub struct AdmissionControl {
     pub(super) small_bytes: usize,
     /// Bytes of the large writes that are being received, or wait for their turn.
     pub(super) write_memory: Pool,
-    /// Bytes of the other large requests that are being received.
+    /// Bytes of the large requests that are being received and are not writes.
     pub(super) read_memory: Pool,
-    /// Bytes of the requests behind those that wait.
+    /// Bytes that clients have sent behind a request that waits.
     pub(super) backlogs: Pool,
-    /// Bytes of the writes in flight.
+    /// The write window: bytes of the writes in flight. A share of it is called a *turn*.
     pub(super) writes: Pool,
     /// Requests in flight, with `request_throttle_max_requests`.
     pub(super) outstanding: Pool,
-    /// One long read is prepared at a time, and one long catch-up of persistent watches.
+    /// The right to prepare a long read, which one connection has at a time.
     pub(super) long_reads: Pool,
+    /// The right to replay many changes to persistent watches, which one connection has at a time.
     pub(super) catch_ups: Pool,
 }
 
@@ -65,17 +68,19 @@ impl AdmissionControl {
     /// Nothing is in flight.
     #[must_use]
     pub fn new(budget: &MemoryBudget, settings: &Config) -> Self {
-        Self::scaled(16 << 10, (budget.requests, budget.writes), settings)
+        Self::scaled(16 << 10, budget.requests, budget.writes, settings)
     }
 
-    /// With another idea of a small request, and with these bytes for requests and for writes in flight.
+    /// Pools of any size, so that tests reach the limits with little data. `requests` is the memory for requests that are being
+    /// received, and `writes` the largest write window, both in bytes.
     #[must_use]
-    pub fn scaled(small_bytes: usize, (requests, writes): (usize, usize), settings: &Config) -> Self {
+    pub fn scaled(small_bytes: usize, requests: usize, writes: usize, settings: &Config) -> Self {
         let window_min = WINDOW_MIN * small_bytes;
+        let read_bytes = requests / 4;
         let admission = Self {
             small_bytes,
-            write_memory: Pool::new(requests - requests / 4, None),
-            read_memory: Pool::new(requests / 4, None),
+            write_memory: Pool::new(requests - read_bytes, None),
+            read_memory: Pool::new(read_bytes, None),
             backlogs: Pool::new(requests, None),
             writes: Pool::new(window_min, Some(WriteWindow::new(window_min, writes))),
             outstanding: Pool::new(0, None),
@@ -88,8 +93,11 @@ impl AdmissionControl {
 
     /// Applies reloaded settings.
     pub fn configure(&self, settings: &Config) {
-        let max = usize::try_from(settings.throttle.requests_max).ok().filter(|max| *max > 0);
-        self.outstanding.resize(max.unwrap_or(usize::MAX));
+        let max = match usize::try_from(settings.throttle.requests_max) {
+            Ok(0) | Err(_) => usize::MAX,
+            Ok(max) => max,
+        };
+        self.outstanding.resize(max);
     }
 
     /// The most bytes that are read at once. A longer frame needs memory from a pool.

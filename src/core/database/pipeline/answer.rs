@@ -12,14 +12,24 @@ pub(super) fn put_path_or_null(path: Option<&str>, out: &mut Vec<u8>) {
 /// successful multi.
 pub(super) fn put_result(op: OpCode, txn: &Txn<'_>, stats: &[Option<Stat>], result_ops: &[OpCode], out: &mut Vec<u8>) {
     match txn {
-        Txn::Multi(parts) if parts.iter().any(|(_, part)| matches!(part, Txn::Error(_))) => put_failed(parts, out),
+        Txn::Multi(parts) if has_failed(parts) => put_failed(parts, out),
         Txn::Multi(parts) if op == OpCode::MULTI => put_results(parts, stats, result_ops, out),
         // ClickHouse's extensions are logged as a multi. Only createIfNotExists has a result: the path in its one part.
-        Txn::Multi(parts) => parts.iter().take(1).for_each(|(_, part)| put_one(op, part, None, out)),
+        Txn::Multi(parts) => {
+            if let Some((_, part)) = parts.first() {
+                put_one(op, part, None, out);
+            }
+        }
         txn => put_one(op, txn, stats.first().copied().flatten(), out),
     }
 }
 
+/// Whether these are the parts of a multi that has failed, so that none of them is applied.
+pub(super) fn has_failed(parts: &[(OpCode, Txn<'_>)]) -> bool {
+    parts.iter().any(|(_, part)| matches!(part, Txn::Error(_)))
+}
+
+/// Appends the result of one operation, in the form that `op` has in the protocol.
 fn put_one(op: OpCode, txn: &Txn<'_>, stat: Option<Stat>, out: &mut Vec<u8>) {
     match txn {
         Txn::Create(CreateTxn { path, .. }) | Txn::Check(path, _) if op == OpCode::CREATE_IF_NOT_EXISTS => {
@@ -45,15 +55,16 @@ fn put_one(op: OpCode, txn: &Txn<'_>, stat: Option<Stat>, out: &mut Vec<u8>) {
     }
 }
 
+/// Appends the results of a successful multi.
 fn put_results(parts: &[(OpCode, Txn<'_>)], stats: &[Option<Stat>], result_ops: &[OpCode], out: &mut Vec<u8>) {
-    let mut parts = parts.iter().zip(stats);
-    for layout in result_ops {
-        MultiHeader { op: *layout, done: false, error: 0 }.encode(out);
-        if *layout == OpCode::REMOVE_RECURSIVE {
-            // Its deletes end with a check.
-            parts.by_ref().find(|((_, txn), _)| matches!(txn, Txn::Check(..)));
-        } else if let Some(((_, txn), stat)) = parts.next() {
-            put_one(*layout, txn, *stat, out);
+    let mut parts = parts.iter().map(|(_, txn)| txn).zip(stats);
+    for &op in result_ops {
+        MultiHeader { op, done: false, error: 0 }.encode(out);
+        if op == OpCode::REMOVE_RECURSIVE {
+            // It has no result, but many parts: its deletes, and then a check. They are skipped.
+            parts.find(|(txn, _)| matches!(txn, Txn::Check(..)));
+        } else if let Some((txn, stat)) = parts.next() {
+            put_one(op, txn, *stat, out);
         }
     }
     MultiHeader::END.encode(out);

@@ -7,10 +7,11 @@ use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 
 use super::ClientConnection;
+use super::answer::has_failed;
 use crate::database::auth::{AuthConfig, Identity, java_address};
 use crate::database::tree::Tree;
 use crate::wire::ids::SessionId;
-use crate::wire::proto::{AclBytes, ErrorCode, MultiOp, OpCode, Request};
+use crate::wire::proto::{AclBytes, ErrorCode, MultiOp, OpCode, Request, RequestHeader};
 use crate::wire::text::is_harmful;
 use crate::wire::txn::Txn;
 
@@ -20,15 +21,28 @@ pub(super) struct AuditRecord {
     /// The client's id for the request.
     pub(super) xid: i32,
     session: SessionId,
+    /// The names that the client has proven, as the log shows them.
     users: String,
     address: IpAddr,
     operation: &'static str,
     path: Option<String>,
+    /// For a create: the kind of the znode.
     mode: Option<&'static str>,
+    /// For a setACL: the new ACL, without passwords.
     acl: Option<String>,
-    /// In a multi: the created paths and their kinds.
-    creates: Vec<(String, &'static str)>,
+    /// The creates of a request that is logged as a multi. Their records do not have the flags that the client has sent.
+    creates: Vec<RequestedCreate>,
 }
+
+#[derive(Debug)]
+struct RequestedCreate {
+    path: String,
+    mode: &'static str,
+}
+
+/// The results of a request in the audit log.
+const SUCCESS: &str = "success";
+const FAILURE: &str = "failure";
 
 const CREATE: &str = "create";
 const DELETE: &str = "delete";
@@ -38,11 +52,14 @@ const MULTI: &str = "multiOperation";
 impl AuditRecord {
     /// Returns `None` for operations that Apache does not write to its audit log.
     pub(super) fn new(
-        (op, xid, body): (OpCode, i32, &[u8]),
+        header: RequestHeader,
+        body: &[u8],
         session: SessionId,
         address: IpAddr,
-        (auth, identities): (&AuthConfig, &[Identity]),
+        auth: &AuthConfig,
+        identities: &[Identity],
     ) -> Option<Self> {
+        let RequestHeader { xid, op } = header;
         let operation = match op {
             OpCode::CREATE
             | OpCode::CREATE2
@@ -57,27 +74,33 @@ impl AuditRecord {
             _ => return None,
         };
         let users = auth.users(identities);
-        let mut note =
+        let mut record =
             Self { xid, session, users, address, operation, path: None, mode: None, acl: None, creates: Vec::new() };
-        note.read(op, body);
-        Some(note)
+        record.add_details(op, body);
+        Some(record)
     }
 
-    fn read(&mut self, op: OpCode, body: &[u8]) {
+    /// Takes the paths, kinds and ACL from the request.
+    fn add_details(&mut self, op: OpCode, body: &[u8]) {
         let owned = |path: &Option<Cow<'_, str>>| path.as_deref().map(str::to_owned);
         match Request::decode(op, body).map(|(_, request)| request) {
-            Ok(Request::Create(create)) => (self.path, self.mode) = (owned(&create.path), mode(create.flags)),
+            Ok(Request::Create(create)) => {
+                self.path = owned(&create.path);
+                self.mode = mode(create.flags);
+            }
             Ok(Request::Delete(delete)) => self.path = owned(&delete.path),
             Ok(Request::SetData(set_data)) => self.path = owned(&set_data.path),
             Ok(Request::SetAcl(set_acl)) => {
-                (self.path, self.acl) = (owned(&set_acl.path), Some(acl_text(set_acl.acl)));
+                self.path = owned(&set_acl.path);
+                self.acl = Some(acl_text(set_acl.acl));
             }
             Ok(Request::ClickHouseWrite(write)) => {
                 self.path = write.path().map(str::to_owned);
                 if let MultiOp::Create(create) = &write
-                    && let (Some(path), Some(mode)) = (&self.path, mode(create.flags))
+                    && let Some(path) = &self.path
+                    && let Some(mode) = mode(create.flags)
                 {
-                    self.creates.push((path.clone(), mode));
+                    self.creates.push(RequestedCreate { path: path.clone(), mode });
                 }
             }
             Ok(Request::Multi(parts)) => {
@@ -85,9 +108,10 @@ impl AuditRecord {
                     // Apache leaves out the kind of TTL znodes.
                     if let MultiOp::Create(create) = part
                         && create.op != OpCode::CREATE_TTL
-                        && let (Some(path), Some(mode)) = (create.path, mode(create.flags))
+                        && let Some(path) = create.path
+                        && let Some(mode) = mode(create.flags)
                     {
-                        self.creates.push((path.into_owned(), mode));
+                        self.creates.push(RequestedCreate { path: path.into_owned(), mode });
                     }
                 }
             }
@@ -97,17 +121,20 @@ impl AuditRecord {
 
     /// Writes the result: the txn, or `error`.
     pub(super) fn log_result(&self, txn: Option<&Txn<'_>>, error: ErrorCode) {
-        let txn = txn.filter(|_| error == ErrorCode::OK);
-        match txn {
-            Some(Txn::Multi(parts)) if parts.iter().any(|(_, part)| matches!(part, Txn::Error(_))) => {
-                self.line(MULTI, None, None, false);
+        let applied = if error == ErrorCode::OK { txn } else { None };
+        match applied {
+            Some(Txn::Multi(parts)) if has_failed(parts) => self.log(MULTI, None, None, FAILURE),
+            Some(Txn::Multi(parts)) => {
+                for (_, part) in parts {
+                    self.log_part(part);
+                }
             }
-            Some(Txn::Multi(parts)) => parts.iter().for_each(|(_, part)| self.log_part(part)),
             Some(txn) => {
+                // The txn has the number of a sequential znode, which the request lacks.
                 let path = txn.path().or(self.path.as_deref());
-                self.line(self.operation, path, self.mode, true);
+                self.log(self.operation, path, self.mode, SUCCESS);
             }
-            None => self.line(self.operation, self.path.as_deref(), self.mode, false),
+            None => self.log(self.operation, self.path.as_deref(), self.mode, FAILURE),
         }
     }
 
@@ -119,12 +146,16 @@ impl AuditRecord {
             _ => return,
         };
         let path = part.path();
-        let created = self.creates.iter().find(|(created, _)| operation == CREATE && Some(created.as_str()) == path);
-        self.line(operation, path, created.map(|(_, mode)| *mode), true);
+        let requested = match part {
+            Txn::Create(_) => self.creates.iter().find(|create| Some(create.path.as_str()) == path),
+            _ => None,
+        };
+        self.log(operation, path, requested.map(|create| create.mode), SUCCESS);
     }
 
-    fn line(&self, operation: &str, path: Option<&str>, mode: Option<&str>, is_done: bool) {
-        let (session, address) = (self.session.to_string(), java_address(self.address));
+    fn log(&self, operation: &str, path: Option<&str>, mode: Option<&str>, result: &str) {
+        let session = self.session.to_string();
+        let address = java_address(self.address);
         let fields = [
             ("session", Some(session.as_str())),
             ("user", Some(self.users.as_str())),
@@ -134,7 +165,7 @@ impl AuditRecord {
             ("znode_type", mode),
             ("acl", self.acl.as_deref()),
         ];
-        log_line(&fields, if is_done { "success" } else { "failure" });
+        log_line(&fields, result);
     }
 }
 
@@ -144,7 +175,7 @@ pub(super) fn ephemeral_deleted(user: &str, session: SessionId, path: &str) {
     let operation = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
     let fields =
         [("session", Some(&*session)), ("user", Some(user)), ("operation", Some(operation)), ("znode", Some(path))];
-    log_line(&fields, "success");
+    log_line(&fields, SUCCESS);
 }
 
 /// Logs the start (`serverStart`: `success`, `failure`) or stop (`serverStop`: `invoked`) of the server, which `user`
@@ -157,7 +188,7 @@ pub fn audit_server(user: &str, operation: &str, result: &str) {
 pub fn audit_action(user: &str, ip: IpAddr, operation: &str, parameters: &[(String, String)], result: &str) {
     let ip = java_address(ip);
     let parameters = form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
-    let parameters = Some(&*parameters).filter(|text| !text.is_empty());
+    let parameters = if parameters.is_empty() { None } else { Some(parameters.as_str()) };
     log_line(
         &[("user", Some(user)), ("ip", Some(&ip)), ("operation", Some(operation)), ("parameters", parameters)],
         result,
@@ -170,13 +201,15 @@ pub fn logged_in(client: SocketAddr, auth: &AuthConfig, proven: &[Identity]) {
     for identity in proven {
         // With the scheme `digest` a client can use any name and password, except the name of the super user.
         if &*identity.scheme == "digest"
-            && let (Some((name, _)), [_]) = (super_user, proven)
+            && proven.len() == 1
+            && let Some((name, _)) = super_user
             && auth.user(identity) == name
         {
             login_failed(client, "digest", "not the super user's password");
             continue;
         }
-        let (scheme, user) = (&identity.scheme, sanitize(auth.user(identity)));
+        let scheme = &identity.scheme;
+        let user = sanitize(auth.user(identity));
         info!(%client, %scheme, user, "a client has logged in");
     }
 }
@@ -184,38 +217,43 @@ pub fn logged_in(client: SocketAddr, auth: &AuthConfig, proven: &[Identity]) {
 /// Whether the server's log names a connection because it has deleted a znode. The transaction log has only its session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum DeletionNote {
-    /// It has asked to delete only its own ephemerals, as every user of a lock does.
+    /// The client has asked to delete only its own ephemerals, as every user of a lock does.
     Unneeded,
+    /// The client has sent a request that may delete another znode. Its next deletion is logged.
     Due,
+    /// A deletion was logged, and no further one is.
     Written,
 }
 
 impl DeletionNote {
-    /// A request that may delete a znode is received.
-    pub(super) fn expect(&mut self, tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) {
-        let is_own_ephemeral = || {
-            let Ok((_, Request::Delete(delete))) = Request::decode(op, body) else { return false };
-            delete.path.and_then(|path| tree.find(&path)).is_some_and(|znode| znode.stored_stat().owner == session.0)
-        };
-        if *self == Self::Unneeded && (op != OpCode::DELETE || !is_own_ephemeral()) {
+    /// Notes a request that may delete a znode.
+    pub(super) fn note_request(&mut self, tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) {
+        if *self == Self::Unneeded && !deletes_own_ephemeral(tree, session, op, body) {
             *self = Self::Due;
         }
     }
 }
 
+fn deletes_own_ephemeral(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> bool {
+    if op != OpCode::DELETE {
+        return false;
+    }
+    let Ok((_, Request::Delete(delete))) = Request::decode(op, body) else { return false };
+    let znode = delete.path.and_then(|path| tree.find(&path));
+    znode.is_some_and(|znode| znode.stored_stat().owner == session.0)
+}
+
 /// Logs the address and the user of a connection when it first deletes a znode.
 pub(super) fn note_deletion(connection: &ClientConnection, auth: &AuthConfig, txn: &Txn<'_>) {
     let deletes = match txn {
-        Txn::Multi(parts) => {
-            parts.iter().any(|(_, part)| matches!(part, Txn::Delete(_)))
-                && !parts.iter().any(|(_, part)| matches!(part, Txn::Error(_)))
-        }
+        Txn::Multi(parts) => parts.iter().any(|(_, part)| matches!(part, Txn::Delete(_))) && !has_failed(parts),
         _ => matches!(txn, Txn::Delete(_)),
     };
     if deletes && *connection.deletion_note.lock() == DeletionNote::Due {
         *connection.deletion_note.lock() = DeletionNote::Written;
         let state = connection.lock();
-        let (session, user) = (state.session(), sanitize(&auth.users(state.identities())));
+        let session = state.session();
+        let user = sanitize(&auth.users(state.identities()));
         info!(%session, client = %connection.address(), user, "a client has deleted a znode; its further deletions are not logged");
     }
 }
@@ -235,7 +273,7 @@ fn sanitize(text: &str) -> String {
 
 fn log_line(fields: &[(&str, Option<&str>)], result: &str) {
     let line = line(fields, result);
-    if result == "failure" {
+    if result == FAILURE {
         tracing::error!(target: "audit", "{line}");
     } else {
         tracing::info!(target: "audit", "{line}");
@@ -253,6 +291,7 @@ fn line(fields: &[(&str, Option<&str>)], result: &str) -> String {
     line + "result=" + result
 }
 
+/// Apache's name for the kind of znode that a create with these flags makes.
 const fn mode(flags: i32) -> Option<&'static str> {
     match flags {
         0 => Some("persistent"),
@@ -279,7 +318,8 @@ fn acl_text(acl: AclBytes<'_>) -> String {
     let mut text = String::new();
     for entry in acl.entries() {
         let scheme = entry.scheme.as_deref().unwrap_or_default();
-        let _ = write!(text, "{scheme}:{}:", without_secret(scheme, entry.id.as_deref().unwrap_or_default()));
+        let id = without_secret(scheme, entry.id.as_deref().unwrap_or_default());
+        let _ = write!(text, "{scheme}:{id}:");
         text.extend(entry.perms.letters());
     }
     text

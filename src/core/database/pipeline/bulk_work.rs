@@ -25,11 +25,18 @@ const IN_FLIGHT_STEPS: usize = 16 * SLICE_STEPS;
 pub struct BulkPace {
     /// The time of the last slice.
     slice_at: Instant,
+    /// The steps that were done in the last slice.
     slice_steps: usize,
-    /// The txns that are not applied yet, oldest first, with their steps.
-    in_flight: VecDeque<(Zxid, usize)>,
+    /// The txns that are not applied yet, oldest first.
+    in_flight: VecDeque<BulkTxn>,
     /// The sum of the steps in `in_flight`.
     in_flight_steps: usize,
+}
+
+#[derive(Debug)]
+struct BulkTxn {
+    zxid: Zxid,
+    steps: usize,
 }
 
 impl BulkPace {
@@ -42,13 +49,18 @@ impl BulkPace {
     /// When work that is due at `due` may be done. `None`: txns have to be applied first.
     #[must_use]
     pub fn earliest(&self, due: Instant) -> Option<Instant> {
-        let free_at = self.slice_at + if self.slice_steps >= SLICE_STEPS { Millis(1) } else { Millis::ZERO };
-        (self.in_flight_steps < IN_FLIGHT_STEPS).then_some(due.max(free_at))
+        if self.in_flight_steps >= IN_FLIGHT_STEPS {
+            return None;
+        }
+        let is_slice_full = self.slice_steps >= SLICE_STEPS;
+        let free_at = if is_slice_full { self.slice_at + Millis(1) } else { self.slice_at };
+        Some(due.max(free_at))
     }
 
     pub(super) fn count_steps(&mut self, now: Now, steps: usize) {
         if now.instant > self.slice_at {
-            (self.slice_at, self.slice_steps) = (now.instant, 0);
+            self.slice_at = now.instant;
+            self.slice_steps = 0;
         }
         self.slice_steps += steps;
     }
@@ -58,14 +70,14 @@ impl BulkPace {
         let Prepared::Txn { zxid, body, .. } = prepared else { return };
         let steps = (1 + znodes) * CHANGE_STEPS + body.len() / BYTES_PER_STEP;
         self.count_steps(now, steps);
-        self.in_flight.push_back((*zxid, steps));
+        self.in_flight.push_back(BulkTxn { zxid: *zxid, steps });
         self.in_flight_steps += steps;
     }
 
     /// The txns up to `last` are applied.
     pub(super) fn applied(&mut self, last: Zxid) {
-        while let Some((_, steps)) = self.in_flight.pop_front_if(|(zxid, _)| *zxid <= last) {
-            self.in_flight_steps -= steps;
+        while let Some(txn) = self.in_flight.pop_front_if(|txn| txn.zxid <= last) {
+            self.in_flight_steps -= txn.steps;
         }
     }
 }

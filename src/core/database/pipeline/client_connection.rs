@@ -6,11 +6,11 @@
 //! and is answered before any later txn is applied.
 
 mod authentication;
+mod chunks;
 mod hold;
 mod info;
 mod invariants;
 mod long_read;
-mod pieces;
 mod queue;
 mod receive;
 
@@ -22,13 +22,14 @@ use std::task::Waker;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
+pub(super) use chunks::OutputChunk;
+pub use chunks::UnsentMemory;
 pub use info::ConnectionInfo;
 pub use long_read::LongRead;
-pub(super) use pieces::OutputPiece;
-pub use pieces::UnsentMemory;
 pub use receive::{FrameArrival, receive};
-pub(super) use receive::{ReceiveTurn, keep_alive, receive_in, receive_too_long};
+pub(super) use receive::{ReceiveBatch, keep_alive, receive_in, receive_too_long};
 
+pub(super) use self::queue::WriteTurn;
 use self::queue::{LargeRequest, QueuedRequest, RequestQueue, WaitingRead, WritePermit};
 
 use super::audit::{AuditRecord, DeletionNote};
@@ -36,12 +37,12 @@ use super::database::Database;
 use super::early_refusal::RefusalReason;
 use super::read::{self, IfLong};
 use super::read_tally::ReadTally;
-use super::statistics::{ConnectionStatistics, ServerStatistics};
+use super::statistics::{ConnectionStatistics, RequestTimes, ServerStatistics};
 use crate::database::auth::{AuthConfig, ClientStanding, Identities, Identity};
 use crate::database::session::Heartbeat;
 use crate::database::watch::WatcherId;
 use crate::metrics::{AdvancedSummary, CachedNamespace};
-use crate::time::{Instant, Millis, SessionTimeout, WallTime};
+use crate::time::{Instant, SessionTimeout, WallTime};
 use crate::wire::id_table::HasId;
 use crate::wire::ids::{ConnectionId, SessionId};
 use crate::wire::proto::{ConnectResponse, OpCode, ReplyHeader, RequestHeader, end_frame, start_frame, start_reply};
@@ -86,7 +87,7 @@ pub struct ClientConnection {
     accepts_read_only: AtomicBool,
     /// A `hold::ClaimState`. It is outside of `state`, because here it fits into padding.
     claim: AtomicU8,
-    /// Here it fits into padding.
+    /// Whether this client's first delete still has to be logged. It is outside of `state`, because here it fits into padding.
     pub(super) deletion_note: Mutex<DeletionNote>,
     /// When it was accepted.
     pub established_at: WallTime,
@@ -117,14 +118,18 @@ pub struct ConnectionState {
     session: SessionId,
     timeout: SessionTimeout,
     identities: Identities,
-    /// What they mean to the rules of applications, and the version of those rules.
-    pub(super) standing: ClientStanding,
-    pub(super) standing_version: u32,
+    /// Which rules of applications apply to `identities`. It is cached, so that a read need not search the rules.
+    pub(super) applicable_rules: ClientStanding,
+    /// The `Database::auth_version` for which `applicable_rules` was computed; 0 if it has to be computed again.
+    pub(super) applicable_rules_version: u32,
     /// Created with the first write: most connections only read, and stay small.
     queue: Option<Box<RequestQueue>>,
     heartbeat: Option<Arc<Heartbeat>>,
+    /// The output buffer: responses and events that are not sent yet. The chunks in `queue` are sent before it.
     out: Vec<u8>,
+    /// Wakes the task that serves the socket.
     waker: Option<Waker>,
+    /// The connection's number in the watch tables, once it has set a watch.
     pub(super) watcher: Option<WatcherId>,
     /// The namespace of the last read.
     pub(super) read: CachedNamespace,
@@ -139,6 +144,14 @@ pub(crate) struct ReadRequest<'a> {
     pub(super) identities: &'a [Identity],
     pub(super) received_at: Instant,
     pub(super) refusal: Option<RefusalReason>,
+}
+
+impl ReadRequest<'_> {
+    /// The times of the request if it is answered now.
+    #[inline]
+    pub(super) const fn times(&self, now: Instant) -> RequestTimes {
+        RequestTimes { op: self.header.op, received_at: self.received_at, answered_at: now }
+    }
 }
 
 /// A write that is passed to the event loop.
@@ -192,8 +205,8 @@ impl ClientConnection {
             session: SessionId::NONE,
             timeout: SessionTimeout(0),
             identities,
-            standing: ClientStanding::Unknown,
-            standing_version: 0,
+            applicable_rules: ClientStanding::Unknown,
+            applicable_rules_version: 0,
             queue: None,
             heartbeat: None,
             out: Vec::new(),
@@ -202,11 +215,10 @@ impl ClientConnection {
             read: None,
             statistics: ConnectionStatistics::default(),
         };
-        let (ip, port) = (address.ip(), address.port());
         Arc::new(Self {
             id,
-            ip,
-            port,
+            ip: address.ip(),
+            port: address.port(),
             port_kind,
             deletion_note: Mutex::new(DeletionNote::Unneeded),
             claim: AtomicU8::new(hold::ClaimState::Settled as u8),
@@ -228,13 +240,16 @@ impl ClientConnection {
         self.state.lock()
     }
 
-    /// Changes the state from outside the connection's task, and wakes that.
+    /// Changes the state from outside the connection's task, and wakes that task.
     pub fn interrupt(&self, change: impl FnOnce(&mut ConnectionState) -> Option<Waker>) {
         let waker = change(&mut self.lock());
-        waker.into_iter().for_each(Waker::wake);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
     }
 
-    /// The state has more output. Unlocks it, since its unread bytes may close connections.
+    /// Wakes the connection after output was added, and counts its unread bytes. That may close any connection, so the lock is
+    /// released first.
     pub(super) fn has_more_output(self: &Arc<Self>, mut state: MutexGuard<'_, ConnectionState>, wake: &mut Vec<Waker>) {
         wake.extend(state.take_waker());
         let unsent = state.unsent_memory();
@@ -272,9 +287,12 @@ impl ClientConnection {
         }
         state.phase = ConnectionPhase::Open;
         if has_writes_in_flight {
+            // A placeholder for those writes, behind which reads queue up.
             state.queue.get_or_insert_default().push_write(0, LargeRequest::default());
         }
-        (state.session, state.timeout, state.heartbeat) = (session, timeout, Some(heartbeat));
+        state.session = session;
+        state.timeout = timeout;
+        state.heartbeat = Some(heartbeat);
         let password = auth.session_password(session);
         state.push_connect_response(&ConnectResponse { timeout_ms: timeout.0, session, password, read_only });
         state.statistics.last_op = Some(OpCode::CREATE_SESSION);
@@ -353,7 +371,7 @@ impl ConnectionState {
         self.queue.as_ref().is_some_and(|queue| queue.expected_bytes >= read::SLICE_BYTES)
     }
 
-    /// What the last write that was received holds until it is answered.
+    /// The permit of the newest write in the queue; `None` if no write is in flight.
     pub(super) fn last_write(&mut self) -> Option<&mut WritePermit> {
         self.queue.as_mut()?.waiting.iter_mut().rev().find_map(|request| match request {
             QueuedRequest::Write { permit, .. } => Some(&mut **permit.get_or_insert_default()),
@@ -370,13 +388,13 @@ impl ConnectionState {
     /// Takes the next buffer to be sent. [`ConnectionState::recycle`] gives it back.
     #[inline]
     pub fn take_out(&mut self) -> Vec<u8> {
-        if self.has_pieces() || self.is_held() { self.take_pieces() } else { std::mem::take(&mut self.out) }
+        if self.has_chunks() || self.is_held() { self.take_chunks() } else { std::mem::take(&mut self.out) }
     }
 
     /// Whether there is something to send.
     #[must_use]
     pub fn has_out(&self) -> bool {
-        self.has_pieces() || !self.out.is_empty() && !self.is_held()
+        self.has_chunks() || (!self.out.is_empty() && !self.is_held())
     }
 
     /// Whether the socket is to be closed, because nothing more will be sent.
@@ -389,7 +407,7 @@ impl ConnectionState {
     #[must_use]
     #[inline]
     pub fn unsent(&self) -> usize {
-        self.out.len() + self.queue.as_ref().map_or(0, |queue| queue.pieces.bytes)
+        self.out.len() + self.queue.as_ref().map_or(0, |queue| queue.chunks.bytes)
     }
 
     /// Sends text without a frame, then closes the connection: the response to a four-letter word.
@@ -415,7 +433,8 @@ impl ConnectionState {
 
     /// Makes room for `bytes` more of output. If little is waiting, that moves into `spare`, which is probably in the CPU's cache.
     pub fn reserve_out(&mut self, bytes: usize, spare: impl FnOnce() -> Vec<u8>) {
-        if self.out.capacity() - self.out.len() < bytes && self.out.len() <= bytes {
+        let free = self.out.capacity() - self.out.len();
+        if free < bytes && self.out.len() <= bytes {
             let mut buffer = spare();
             buffer.clear();
             buffer.reserve(self.out.len() + bytes);
@@ -455,9 +474,10 @@ impl ConnectionState {
 
     /// Closes the connection at once, without sending the rest.
     pub fn cut(&mut self) -> Option<Waker> {
-        (self.out, self.is_cut) = (Vec::new(), true);
+        self.is_cut = true;
+        self.out = Vec::new();
         if let Some(queue) = &mut self.queue {
-            queue.pieces = Default::default();
+            queue.chunks = Default::default();
         }
         self.close()
     }
@@ -494,28 +514,27 @@ impl ConnectionState {
         &mut self,
         server: &ServerStatistics,
         kind: Option<AdvancedSummary>,
-        (op, received_at, now): (OpCode, Instant, Instant),
+        times: RequestTimes,
         header: ReplyHeader,
         record: impl FnOnce(&mut Vec<u8>),
     ) {
-        let (bytes, latency) = self.push_uncounted_reply((op, received_at, now), header, record);
-        server.count_reply(bytes, kind, latency);
+        let bytes = self.push_uncounted_reply(times, header, record);
+        server.count_reply(bytes, kind, times.latency());
     }
 
-    /// The same, but the caller adds the reply to the server's statistics. Returns its size in bytes and its latency.
+    /// Appends a reply that the caller adds to the server's statistics. Returns its size without the length field, bytes.
     #[inline]
     pub(super) fn push_uncounted_reply(
         &mut self,
-        (op, received_at, now): (OpCode, Instant, Instant),
+        times: RequestTimes,
         header: ReplyHeader,
         record: impl FnOnce(&mut Vec<u8>),
-    ) -> (usize, Millis) {
+    ) -> usize {
         let frame = start_reply(&mut self.out, header);
         record(&mut self.out);
         end_frame(&mut self.out, frame);
-        let latency = now.since(received_at);
-        self.statistics.count_reply(op, header.xid, header.zxid.0, now, latency);
-        (self.out.len() - frame - 4, latency)
+        self.statistics.count_reply(times, header);
+        self.out.len() - frame - 4
     }
 
     /// Takes the audit record of a request.
@@ -528,16 +547,20 @@ impl ConnectionState {
         if !self.is_open() {
             return false;
         }
-        let was_first = self.queue.as_mut().is_some_and(|queue| queue.pop_write(now));
+        let was_first = match &mut self.queue {
+            Some(queue) => queue.pop_write(now),
+            None => false,
+        };
         assert!(was_first, "a write was committed that the connection does not wait for: {:?}", self.queue);
         true
     }
 }
 
-/// Whether requests may be answered. If not, the connection is closed.
+/// Whether the session's lease allows requests to be answered. If not, the connection is closed.
 #[inline]
 fn check_lease(database: &Database, connection: &ClientConnection, state: &mut ConnectionState, now: Instant) -> bool {
     let Some(confirmed_at) = database.confirmed_at() else { return true };
+    // A held connection sends nothing new, so it needs no lease meanwhile.
     let is_valid = state.is_held() || state.lease_end(confirmed_at).is_none_or(|end| now < end);
     if !is_valid {
         end_of_lease(connection, state);
@@ -565,7 +588,8 @@ pub fn disconnect(database: &Database, connection: &ClientConnection) {
     }
 }
 
-/// Answers the reads at the front of the queue, and returns their number. `first` is for one that was deferred.
+/// Answers the reads at the front of the queue, and returns their number. `first` says what happens to the first of them, if
+/// that was deferred.
 pub(super) fn answer_waiting(
     database: &Database,
     connection: &Arc<ClientConnection>,
@@ -573,7 +597,8 @@ pub(super) fn answer_waiting(
     now: Instant,
     mut first: Option<IfLong<'_>>,
 ) -> usize {
-    let (mut answered, mut tally) = (0, ReadTally::new(&connection.statistics));
+    let mut answered = 0;
+    let mut tally = ReadTally::new(&connection.statistics);
     while let Some(read) = state.queue.as_mut().and_then(|queue| queue.pop_read()) {
         if !check_lease(database, connection, state, now) {
             break;
@@ -582,10 +607,11 @@ pub(super) fn answer_waiting(
         let request = ReadRequest { header, body: &read.body, identities: &read.identities, received_at, refusal };
         let if_long = match first.take() {
             Some(if_long) => if_long,
+            // Only the last request can be deferred. A write behind it would be applied before the read is answered.
             None if state.waiting() == 0 => IfLong::Defer,
             None => IfLong::Answer,
         };
-        if !read::answer(database, connection, state, &request, (now, &mut tally), if_long) {
+        if !read::answer(database, connection, state, &request, now, &mut tally, if_long) {
             state.queue.get_or_insert_default().push_read(read, read::SLICE_BYTES);
             break;
         }
@@ -600,7 +626,7 @@ mod tests {
 
     /// With the two counters of its `Arc`, a connection fits into 256 bytes. The allocator's next size class is 320.
     #[test]
-    fn a_connection_is_small() {
+    fn a_connection_fits_into_256_bytes() {
         assert!(size_of::<ClientConnection>() + 2 * size_of::<usize>() <= 256, "{}", size_of::<ClientConnection>());
     }
 }

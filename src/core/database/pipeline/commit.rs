@@ -13,6 +13,7 @@ use super::audit::note_deletion;
 use super::client_connection::{ClientConnection, WriteRequest, answer_waiting};
 use super::database::Database;
 use super::forwarded::ForwardedRequests;
+use super::statistics::RequestTimes;
 use super::trace::{trace_deletions, trace_write};
 use crate::database::session::Heartbeat;
 use crate::metrics::AdvancedSummary;
@@ -73,7 +74,7 @@ impl Origin {
         if database.tracer().is_on()
             && let Self::Request { request, .. } = self
         {
-            trace_write(database, request, (txn, error), now.instant);
+            trace_write(database, request, txn, error, now.instant);
         }
     }
 
@@ -141,8 +142,11 @@ impl SyncBarrier {
     /// Whether the sync may be answered. The commit of a later proposal confirms the leader as well as a round does.
     #[must_use]
     pub fn is_passed(self, committed: Zxid, confirmed_round: u64) -> bool {
+        if committed > self.after {
+            return true;
+        }
         let has_all_changes = committed == self.after || self.overtakes_claims;
-        committed > self.after || has_all_changes && self.round <= confirmed_round
+        has_all_changes && self.round <= confirmed_round
     }
 }
 
@@ -183,7 +187,7 @@ pub struct Applied {
     pub ended: Vec<SessionId>,
     /// How many txns were applied.
     pub txns: usize,
-    /// How many of them were requested by clients of this server.
+    /// How many of the applied txns were requested by clients of this server.
     pub own_txns: usize,
 }
 
@@ -228,7 +232,7 @@ impl InFlight {
         self.claims = Some(ClaimRun { after, last: claim });
     }
 
-    /// Whether there are txns after `committed` up to `last`, and all of them are such claims.
+    /// Whether there are txns after `committed` up to `last`, and all of them are claims that syncs may overtake.
     #[must_use]
     pub fn has_only_claims(&self, committed: Zxid, last: Zxid) -> bool {
         self.claims.is_some_and(|run| run.last == last && (run.after..last).contains(&committed))
@@ -237,8 +241,12 @@ impl InFlight {
     /// Whether a txn of this session is in flight.
     #[must_use]
     pub fn has_request_of(&self, session: SessionId) -> bool {
-        let of = session.0.to_be_bytes();
-        self.queue.iter().any(|item| matches!(item, InFlightItem::Txn { body, origin, .. } if body.starts_with(&of) && !origin.is_claim()))
+        // A log record begins with its session, so it need not be decoded.
+        let session = session.0.to_be_bytes();
+        self.queue.iter().any(|item| match item {
+            InFlightItem::Txn { body, origin, .. } => body.starts_with(&session) && !origin.is_claim(),
+            InFlightItem::Answer { .. } | InFlightItem::Sync(..) => false,
+        })
     }
 
     /// Answers a request without a txn. If the same client has something in flight, the response comes after that.
@@ -274,8 +282,9 @@ impl InFlight {
 
     /// Whether the client of this request also waits for something in flight.
     fn has_request_from(&self, origin: &Origin) -> bool {
-        let connection = origin.connection().map(|connection| connection.id);
-        self.queue.iter().any(|item| item.origin().connection().map(|connection| connection.id) == connection)
+        let id_of = |origin: &Origin| origin.connection().map(|connection| connection.id);
+        let connection = id_of(origin);
+        self.queue.iter().any(|item| id_of(item.origin()) == connection)
     }
 
     /// How many elements are in flight.
@@ -296,14 +305,20 @@ impl InFlight {
         self.next_ready(committed).is_some()
     }
 
-    /// The position of that element. It is the first one, or a sync behind claims that are not committed yet.
+    /// The position of the element that can be applied or answered next. It is the first one, or a sync behind claims that are not committed yet.
     #[inline]
     fn next_ready(&self, committed: Zxid) -> Option<usize> {
         if is_ready(self.queue.front()?, committed, self.confirmed_round) {
             return Some(0);
         }
-        let run = self.claims.filter(|run| committed < run.last)?;
-        let is_claim = |item: &InFlightItem| matches!(item, InFlightItem::Txn { zxid, .. } if run.after < *zxid && *zxid <= run.last);
+        let run = self.claims?;
+        if committed >= run.last {
+            return None;
+        }
+        let is_claim = |item: &InFlightItem| match item {
+            InFlightItem::Txn { zxid, .. } => run.after < *zxid && *zxid <= run.last,
+            InFlightItem::Answer { .. } | InFlightItem::Sync(..) => false,
+        };
         let position = self.queue.iter().position(|item| !is_claim(item))?;
         match &self.queue[position] {
             InFlightItem::Sync(_, barrier) if barrier.is_passed(committed, self.confirmed_round) => Some(position),
@@ -318,10 +333,12 @@ impl InFlight {
         for item in std::mem::take(&mut self.queue) {
             match item {
                 InFlightItem::Txn { zxid, body, origin } => {
-                    if let (Origin::Request { .. } | Origin::Claim(_), Ok((_, txn))) =
-                        (&origin, TxnHeader::decode(&body))
+                    if matches!(origin, Origin::Request { .. } | Origin::Claim(_))
+                        && let Ok((_, txn)) = TxnHeader::decode(&body)
                     {
-                        forwarded.push(txn.session, txn.cxid, Zxid(zxid.0 - 1), origin);
+                        // Only this very txn, or a later one of its epoch, can answer the request.
+                        let sent_after = Zxid(zxid.0 - 1);
+                        forwarded.push(txn.session, txn.cxid, sent_after, origin);
                     }
                     self.queue.push_back(InFlightItem::Txn { zxid, body, origin: Origin::NoClientRecorded });
                 }
@@ -357,7 +374,9 @@ impl InFlight {
         wake: &mut Vec<Waker>,
     ) -> Applied {
         let mut applied = Applied::default();
-        while let Some(item) = self.next_ready(committed).and_then(|position| self.queue.remove(position)) {
+        while let Some(position) = self.next_ready(committed)
+            && let Some(item) = self.queue.remove(position)
+        {
             match item {
                 InFlightItem::Txn { zxid, body, origin } => {
                     let txn = apply_txn(zxid, &body, origin, forwarded, database, now, &mut applied.ended, wake);
@@ -429,13 +448,10 @@ fn apply_txn(
     log_audit_record(&origin, database, Some(&entry.txn), error);
     if let Origin::Request { request, .. } = &origin {
         note_deletion(&request.connection, database.auth(), &entry.txn);
-    }
-    if let Origin::Request { request: WriteRequest { connection, op, received_at, .. }, .. } = &origin {
-        let took = now.since(*received_at);
-        if took >= SLOW_REQUEST_TIME {
-            let client = (connection.address(), entry.header.session);
-            let activity = &connection.statistics().activity;
-            activity.note_slow_write(client, *op, entry.txn.path(), (now.instant, took));
+        let times = times_of(request, now);
+        if times.latency() >= SLOW_REQUEST_TIME {
+            let activity = &request.connection.statistics().activity;
+            activity.note_slow_write(request.connection.address(), entry.header.session, times, entry.txn.path());
         }
     }
     answer_client(&origin, database, now, wake, zxid, error, |out| {
@@ -447,6 +463,10 @@ fn apply_txn(
         proposed_at: WallTime::from_unix_millis(entry.header.time_ms),
         is_own: !matches!(origin, Origin::NoClientRecorded),
     }
+}
+
+const fn times_of(request: &WriteRequest, now: Now) -> RequestTimes {
+    RequestTimes { op: request.op, received_at: request.received_at, answered_at: now.instant }
 }
 
 fn is_moved((_, part): &(OpCode, Txn<'_>)) -> bool {
@@ -463,6 +483,7 @@ fn log_audit_record(origin: &Origin, database: &Database, txn: Option<&Txn<'_>>,
     }
 }
 
+/// Tells the client of `origin` the outcome. `record` appends what follows the header of a reply.
 fn answer_client(
     origin: &Origin,
     database: &Database,
@@ -480,8 +501,16 @@ fn answer_client(
             connection.statistics().count_operation(OpCode::CREATE_SESSION);
             let latency = now.since(*asked_at);
             connection.statistics().count_latencies(AdvancedSummary::updatelatency, latency, 1);
-            let (auth, heartbeat) = (database.auth(), Arc::clone(heartbeat));
-            wake.extend(connection.open(auth, *session, *timeout, heartbeat, *read_only, false));
+            let has_writes_in_flight = false;
+            let heartbeat = Arc::clone(heartbeat);
+            wake.extend(connection.open(
+                database.auth(),
+                *session,
+                *timeout,
+                heartbeat,
+                *read_only,
+                has_writes_in_flight,
+            ));
         }
         Origin::Reconnected(connection) => {
             let mut state = connection.lock();
@@ -490,32 +519,47 @@ fn answer_client(
                 connection.has_more_output(state, wake);
             }
         }
-        Origin::Request { request: WriteRequest { connection, xid, op, received_at, .. }, .. } => {
-            connection.statistics().outstanding.fetch_sub(1, Relaxed);
-            let mut state = connection.lock();
-            let queued = state.waiting();
-            if !state.pop_write(now.instant) {
-                connection.statistics().count_stale_reply();
-                return;
-            }
-            if error == ErrorCode::SESSION_MOVED {
-                // The client has moved its session to another server, and must get nothing more from this one.
-                wake.extend(state.cut());
-                return;
-            }
-            if error == ErrorCode::OK {
-                connection.statistics().count_operation(*op);
-            }
-            let header = ReplyHeader { xid: *xid, zxid, error };
-            let kind = if *op == OpCode::SYNC { AdvancedSummary::readlatency } else { AdvancedSummary::updatelatency };
-            state.push_reply(connection.statistics(), Some(kind), (*op, *received_at, now.instant), header, record);
-            if *op == OpCode::CLOSE_SESSION {
-                wake.extend(state.close());
-                return;
-            }
-            let reads = answer_waiting(database, connection, &mut state, now.instant, None);
-            connection.statistics().count_session_queue(queued, reads);
-            connection.has_more_output(state, wake);
+        Origin::Request { request, .. } => {
+            let header = ReplyHeader { xid: request.xid, zxid, error };
+            answer_request(request, database, now, wake, header, record);
         }
     }
+}
+
+/// Sends the response to a write or a sync, and then those to the reads that have waited for it.
+#[inline]
+fn answer_request(
+    request: &WriteRequest,
+    database: &Database,
+    now: Now,
+    wake: &mut Vec<Waker>,
+    header: ReplyHeader,
+    record: impl FnOnce(&mut Vec<u8>),
+) {
+    let connection = &request.connection;
+    let statistics = connection.statistics();
+    statistics.outstanding.fetch_sub(1, Relaxed);
+    let mut state = connection.lock();
+    let queued = state.waiting();
+    if !state.pop_write(now.instant) {
+        statistics.count_stale_reply();
+        return;
+    }
+    if header.error == ErrorCode::SESSION_MOVED {
+        // The client has moved its session to another server, and must get nothing more from this one.
+        wake.extend(state.cut());
+        return;
+    }
+    if header.error == ErrorCode::OK {
+        statistics.count_operation(request.op);
+    }
+    let kind = if request.op == OpCode::SYNC { AdvancedSummary::readlatency } else { AdvancedSummary::updatelatency };
+    state.push_reply(statistics, Some(kind), times_of(request, now), header, record);
+    if request.op == OpCode::CLOSE_SESSION {
+        wake.extend(state.close());
+        return;
+    }
+    let reads = answer_waiting(database, connection, &mut state, now.instant, None);
+    statistics.count_session_queue(queued, reads);
+    connection.has_more_output(state, wake);
 }

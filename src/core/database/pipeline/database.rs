@@ -14,7 +14,7 @@ use super::audit::ephemeral_deleted;
 use super::client_connection::{ClientConnection, ConnectionState};
 use super::trace::Tracer;
 use crate::config::Config;
-use crate::database::auth::{AuthConfig, PathAccess};
+use crate::database::auth::{AuthConfig, Identity, PathAccess};
 use crate::database::session::TxnTimeline;
 use crate::database::storage::snapshot::SnapshotDigest;
 use crate::database::tree::{ChangeListener, Tree, TreeChange, WalkProgress};
@@ -58,9 +58,8 @@ pub struct Database {
     /// first one that matches.
     pub(super) is_fuzzy: bool,
     /// The number of the last snapshot: see [`Database::begin_snapshot`].
-    walk: u64,
-    /// The snapshot that is being written to a file, and whether the next one waits for it.
-    file_walk: Option<(u64, bool)>,
+    last_snapshot: u64,
+    file_snapshot: Option<FileSnapshot>,
     limits: DatabaseLimits,
     /// Whether [`Database::close_largest_watchers`] may have something to do.
     has_excess_watches: AtomicBool,
@@ -68,6 +67,14 @@ pub struct Database {
     leader_knows_clickhouse: bool,
     /// See [`Database::stats`].
     stats: Vec<Option<Stat>>,
+}
+
+/// The snapshot that is being written to a file.
+#[derive(Clone, Copy, Debug)]
+struct FileSnapshot {
+    number: u64,
+    /// Whether the next snapshot is due, and waits for this one.
+    is_awaited: bool,
 }
 
 /// An earlier tree digest, which the four-letter word `hash` prints.
@@ -85,7 +92,7 @@ pub struct DigestLog {
     samples: VecDeque<DigestSample>,
     /// The number of txns after which the tree's digest differed from the one in the txn.
     pub mismatches: u64,
-    /// The number of txns after which the two were equal.
+    /// The number of txns after which the tree's digest equalled the one in the txn.
     pub matches: u64,
     /// The last txn whose digest differed while the tree was fuzzy, which `mismatches` does not count.
     pub last_fuzzy_mismatch: Zxid,
@@ -115,6 +122,7 @@ impl DigestLog {
 #[derive(Debug)]
 pub(super) struct Watchers {
     table: WatchTable,
+    /// By watcher id; `None` for an id that is in `free`.
     connections: Vec<Option<Arc<ClientConnection>>>,
     free: Vec<WatcherId>,
 }
@@ -146,8 +154,8 @@ impl Database {
             tracer: Arc::default(),
             written: None,
             is_fuzzy: false,
-            walk: 0,
-            file_walk: None,
+            last_snapshot: 0,
+            file_snapshot: None,
             limits: DatabaseLimits::NONE,
             has_excess_watches: AtomicBool::new(false),
             leader_knows_clickhouse: false,
@@ -168,11 +176,10 @@ impl Database {
             return None;
         }
         // The digest of a tree between two txns has no meaning, but Apache does not read a snapshot without one.
-        Some(if self.is_fuzzy {
-            SnapshotDigest::UNKNOWN
-        } else {
-            SnapshotDigest { zxid: self.last_zxid, version: TxnDigest::VERSION, tree: self.tree.digest() }
-        })
+        if self.is_fuzzy {
+            return Some(SnapshotDigest::UNKNOWN);
+        }
+        Some(SnapshotDigest { zxid: self.last_zxid, version: TxnDigest::VERSION, tree: self.tree.digest() })
     }
 
     /// Writes the configuration of the ensemble to `/zookeeper/config`, where clients read it.
@@ -201,7 +208,9 @@ impl Database {
     /// Replaces the tree and the sessions with those that a leader has sent or that are left after a truncation. No watch fires, so
     /// all connections must be closed. Snapshots that are being written or sent are aborted.
     pub fn install(&mut self, load: super::DatabaseBuilder) {
-        (self.is_fuzzy, self.last_zxid, self.file_walk) = (load.is_fuzzy, load.last_zxid(), None);
+        self.is_fuzzy = load.is_fuzzy;
+        self.last_zxid = load.last_zxid();
+        self.file_snapshot = None;
         (self.tree, self.sessions, self.timeline) = load.into_parts();
     }
 
@@ -231,7 +240,8 @@ impl Database {
     /// Replaces the passwords and rules. Connections keep the identities that they have proven.
     pub fn set_auth(&mut self, auth: Arc<AuthConfig>) {
         self.metrics.overload.violations.lock().retain(|rule, _| auth.confinement.config.rules.contains_key(rule));
-        (self.auth, self.auth_version) = (auth, self.auth_version.wrapping_add(1));
+        self.auth = auth;
+        self.auth_version = self.auth_version.wrapping_add(1);
     }
 
     /// The traces that are running.
@@ -285,9 +295,13 @@ impl Database {
 
     /// Logs the ephemerals that are deleted with a session.
     fn audit_session_end(&self, entry: &LogEntry<'_>) {
-        let (Txn::CloseSession(_), true) = (&entry.txn, self.audits()) else { return };
-        let (user, session) = (&self.audit_user, entry.header.session);
-        self.tree.unsorted_ephemerals_of(session).for_each(|path| ephemeral_deleted(user, session, &path));
+        if !matches!(entry.txn, Txn::CloseSession(_)) || !self.audits() {
+            return;
+        }
+        let session = entry.header.session;
+        for path in self.tree.unsorted_ephemerals_of(session) {
+            ephemeral_deleted(&self.audit_user, session, &path);
+        }
     }
 
     /// Earlier tree digests.
@@ -344,7 +358,8 @@ impl Database {
         }
         let Self { tree, watchers, auth, stats, metrics, written, tracer, .. } = self;
         stats.clear();
-        let (watchers, zxid) = (watchers.get_mut(), entry.header.zxid);
+        let watchers = watchers.get_mut();
+        let zxid = entry.header.zxid;
         let mut trigger = WatchTrigger { watchers, auth, zxid, triggered: Vec::new(), wake, metrics, written, tracer };
         tree.apply(&entry.header, &entry.txn, &mut trigger, stats);
         self.apply_outside_tree(entry);
@@ -375,10 +390,14 @@ impl Database {
     }
 
     fn compare_digest(&mut self, entry: &LogEntry<'_>) {
-        let (zxid, digest) = (entry.header.zxid, self.tree.digest());
+        let zxid = entry.header.zxid;
+        let digest = self.tree.digest();
         self.digests.note(zxid, digest);
-        let Some(said) = entry.digest.filter(|said| said.version == TxnDigest::VERSION) else { return };
-        if said.tree == digest {
+        let Some(logged) = entry.digest else { return };
+        if logged.version != TxnDigest::VERSION {
+            return;
+        }
+        if logged.tree == digest {
             self.is_fuzzy = false;
             self.digests.matches += 1;
         } else if self.is_fuzzy {
@@ -386,7 +405,7 @@ impl Database {
         } else {
             self.digests.mismatches += 1;
             if self.digests.mismatches == 1 {
-                error!(%zxid, said = said.tree, found = digest, "tree digest differs from the txn's");
+                error!(%zxid, said = logged.tree, found = digest, "tree digest differs from the txn's");
             }
         }
     }
@@ -394,21 +413,21 @@ impl Database {
     /// Begins a snapshot of the current database for a file, and returns its number. Returns `None` while another snapshot file
     /// is being written.
     pub fn begin_snapshot(&mut self, out: &mut Vec<u8>) -> Option<u64> {
-        if let Some((_, is_awaited)) = &mut self.file_walk {
-            *is_awaited = true;
+        if let Some(running) = &mut self.file_snapshot {
+            running.is_awaited = true;
             return None;
         }
         let number = self.begin_transfer(out);
-        self.file_walk = Some((number, false));
+        self.file_snapshot = Some(FileSnapshot { number, is_awaited: false });
         Some(number)
     }
 
     /// Begins a snapshot of the current database for a learner, and returns its number. It waits for no other snapshot.
     pub fn begin_transfer(&mut self, out: &mut Vec<u8>) -> u64 {
-        self.walk += 1;
+        self.last_snapshot += 1;
         let sessions = self.sessions.iter().map(|(&id, &timeout)| (id, timeout.0));
-        self.tree.begin_walk(self.walk, sessions, out);
-        self.walk
+        self.tree.begin_walk(self.last_snapshot, sessions, out);
+        self.last_snapshot
     }
 
     /// Encodes the next part of a snapshot; see [`Tree::walk`].
@@ -419,29 +438,35 @@ impl Database {
     /// Whether a snapshot file is being written.
     #[must_use]
     pub const fn is_writing_snapshot(&self) -> bool {
-        self.file_walk.is_some()
+        self.file_snapshot.is_some()
     }
 
     /// Whether the snapshot file has to be written at full speed: the next one waits for it, or old versions of znodes pile up.
     #[must_use]
     pub fn snapshot_is_awaited(&self) -> bool {
-        self.file_walk.is_some_and(|(_, is_awaited)| is_awaited)
-            || self.tree.walks().any(|(_, bytes)| bytes > self.old_version_bytes_max() / 8)
+        if self.file_snapshot.is_some_and(|running| running.is_awaited) {
+            return true;
+        }
+        self.tree.walks().any(|(_, old_version_bytes)| old_version_bytes > self.old_version_bytes_max() / 8)
     }
 
     /// Ends a snapshot.
     pub fn end_snapshot(&mut self, number: u64) {
-        self.file_walk.take_if(|(walk, _)| *walk == number);
+        self.file_snapshot.take_if(|running| running.number == number);
         self.tree.end_walk(number);
     }
 }
 
 impl Watchers {
+    /// Gives a connection a watcher id, if possible one that was used before.
     fn admit(&mut self, connection: &Arc<ClientConnection>) -> WatcherId {
-        let id = self.free.pop().unwrap_or_else(|| {
-            self.connections.push(None);
-            WatcherId((self.connections.len() - 1) as u32)
-        });
+        let id = match self.free.pop() {
+            Some(id) => id,
+            None => {
+                self.connections.push(None);
+                WatcherId((self.connections.len() - 1) as u32)
+            }
+        };
         self.connections[id.0 as usize] = Some(Arc::clone(connection));
         id
     }
@@ -472,33 +497,60 @@ impl WatchTrigger<'_> {
         }
         let mut frame = Vec::new();
         put_event(&mut frame, self.zxid, event, path);
-        let (mut statistics, mut notified, is_traced) = (None, 0, self.tracer.is_on());
-        let (is_for_several, mut shared) = (self.triggered.len() - from > 1, None);
+        let watches = self.triggered.len() - from;
+        let is_traced = self.tracer.is_on();
+        // The server's statistics, which are reached through any of its connections.
+        let mut statistics = None;
+        let mut notified = 0;
+        // The one copy of the frame for all connections that have much unsent output.
+        let mut shared_frame = None;
         for id in &self.triggered[from..] {
             let Some(Some(connection)) = self.watchers.connections.get(id.0 as usize) else { continue };
             statistics = Some(connection.statistics());
             let mut state = connection.lock();
-            if self.auth.allows_stored(acl, Perms::READ, state.identities())
-                && self
-                    .auth
-                    .check_path(&self.metrics.overload, state.identities(), path, PathAccess::of_event(event))
-                    .is_ok()
-            {
-                if is_for_several && state.unsent() >= COPIED_EVENT_BYTES_MAX {
-                    let output = &connection.statistics().unread.shared;
-                    state.push_shared_event(shared.get_or_insert_with(|| output.add_event(&frame)));
-                } else {
-                    state.push_event(&frame);
-                }
-                if is_traced {
-                    self.tracer.notification(self.auth, (connection, &state), event, path);
-                }
-                notified += 1;
-                connection.has_more_output(state, self.wake);
+            if !self.may_see(state.identities(), event, path, acl) {
+                continue;
             }
+            if watches > 1 && state.unsent() >= COPIED_EVENT_BYTES_MAX {
+                let output = &connection.statistics().unread.shared;
+                state.push_shared_event(shared_frame.get_or_insert_with(|| output.add_event(&frame)));
+            } else {
+                state.push_event(&frame);
+            }
+            if is_traced {
+                self.tracer.notification(self.auth, connection, &state, event, path);
+            }
+            notified += 1;
+            connection.has_more_output(state, self.wake);
         }
         if let Some(statistics) = statistics {
-            statistics.count_event(event, self.triggered.len() - from, (notified, frame.len()));
+            statistics.count_event(event, watches);
+            statistics.count_event_frames(notified, frame.len());
+        }
+    }
+
+    /// Whether both the znode's ACL and the rules of applications let a client learn of an event.
+    #[inline]
+    fn may_see(&self, identities: &[Identity], event: EventType, path: &str, acl: StoredAcl<'_>) -> bool {
+        if !self.auth.allows_stored(acl, Perms::READ, identities) {
+            return false;
+        }
+        self.auth.check_path(&self.metrics.overload, identities, path, PathAccess::of_event(event)).is_ok()
+    }
+
+    /// Triggers the data watches and the child watches of a deleted znode. A connection that has both gets one event (WA-05).
+    fn fire_deleted(&mut self, path: &str, acl: StoredAcl<'_>) {
+        self.fire(WatchKind::Data, EventType::Deleted, path, acl);
+        let data_watchers = self.triggered.len();
+        self.watchers.table.trigger(WatchKind::Child, path, &mut self.triggered);
+        if self.triggered.len() > data_watchers {
+            let child_watchers = self.triggered.split_off(data_watchers);
+            let notified: HashSet<_> = self.triggered.iter().copied().collect();
+            self.triggered.extend(child_watchers.into_iter().filter(|id| !notified.contains(id)));
+            self.send_event(data_watchers, EventType::Deleted, path, acl);
+        }
+        if !self.triggered.is_empty() {
+            self.watchers.table.set_absent(path, true);
         }
     }
 
@@ -532,19 +584,7 @@ impl ChangeListener for WatchTrigger<'_> {
                 self.fire(WatchKind::Child, EventType::ChildrenChanged, parent, parent_acl);
             }
             TreeChange::Deleted { path, acl, parent, parent_acl, .. } => {
-                self.fire(WatchKind::Data, EventType::Deleted, path, acl);
-                // A connection that watches the znode in both tables gets one event (WA-05).
-                let data_watchers = self.triggered.len();
-                self.watchers.table.trigger(WatchKind::Child, path, &mut self.triggered);
-                if self.triggered.len() > data_watchers {
-                    let after = self.triggered.split_off(data_watchers);
-                    let before: HashSet<_> = self.triggered.iter().copied().collect();
-                    self.triggered.extend(after.into_iter().filter(|id| !before.contains(id)));
-                    self.send_event(data_watchers, EventType::Deleted, path, acl);
-                }
-                if !self.triggered.is_empty() {
-                    self.watchers.table.set_absent(path, true);
-                }
+                self.fire_deleted(path, acl);
                 self.fire(WatchKind::Child, EventType::ChildrenChanged, parent, parent_acl);
             }
             TreeChange::DataChanged { path, acl, .. } => self.fire(WatchKind::Data, EventType::DataChanged, path, acl),

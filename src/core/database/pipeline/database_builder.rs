@@ -59,7 +59,7 @@ impl DatabaseBuilder {
         self.reset_with(self.new_loader);
     }
 
-    /// The same with another way to load znodes.
+    /// Starts again with an empty database, and with another way to load znodes.
     pub fn reset_with(&mut self, new_loader: NewZnodeLoader) {
         *self = Self::with_loader(self.options, new_loader);
     }
@@ -82,7 +82,7 @@ impl DatabaseBuilder {
     /// The digest of the tree; `None` if digests are disabled.
     #[must_use]
     pub fn digest(&self) -> Option<u64> {
-        self.tree.as_ref().filter(|_| self.options.digest).map(Tree::digest)
+        if self.options.digest { self.tree.as_ref().map(Tree::digest) } else { None }
     }
 
     /// Applies a txn of the log. Without a snapshot it is applied to a new tree.
@@ -116,7 +116,9 @@ impl DatabaseBuilder {
 
     /// Raises the last zxid to `zxid`, if it is lower.
     pub fn advance_last_zxid(&mut self, zxid: Zxid) {
-        self.tree.iter_mut().for_each(|tree| tree.lacks_changes(zxid));
+        if let Some(tree) = &mut self.tree {
+            tree.lacks_changes(zxid);
+        }
         self.last_zxid = self.last_zxid.max(zxid);
     }
 
@@ -127,10 +129,11 @@ impl DatabaseBuilder {
     /// Returns the finished database.
     #[must_use]
     pub fn finish(self, auth: Arc<AuthConfig>) -> Database {
-        let (last_zxid, is_fuzzy) = (self.last_zxid, self.is_fuzzy);
+        let Self { last_zxid, is_fuzzy, .. } = self;
         let (tree, sessions, timeline) = self.into_parts();
         let mut database = Database::new(tree, sessions, last_zxid, auth);
-        (database.is_fuzzy, database.timeline) = (is_fuzzy, timeline);
+        database.is_fuzzy = is_fuzzy;
+        database.timeline = timeline;
         database
     }
 }

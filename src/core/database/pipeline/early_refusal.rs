@@ -1,7 +1,7 @@
 //! Refuses requests before they are queued or sent to the leader: those that waited for too long (TH-06), and, if
 //! `zookeeper.enableEagerACLCheck` is set, writes that the ACLs on this server forbid (AC-18).
 
-use super::activity::cut;
+use super::activity::abbreviate;
 use super::database::Database;
 use crate::database::auth::Identity;
 use crate::metrics::{ClientLimit, OverloadMetrics};
@@ -36,7 +36,7 @@ pub(super) const CHECKS_LIMIT: &str = "the operations of a multi, times the clie
 #[cold]
 pub(super) fn log_too_large(metrics: &OverloadMetrics, path: &str, size: usize, limit: &str) {
     if metrics.reach(ClientLimit::Size) {
-        warn!(path = cut(path), size, limit, "refusing a request: it is too large");
+        warn!(path = abbreviate(path), size, limit, "refusing a request: it is too large");
     }
 }
 
@@ -45,7 +45,8 @@ pub(super) fn log_too_large(metrics: &OverloadMetrics, path: &str, size: usize, 
 pub(super) fn refuse_early(
     database: &Database,
     identities: &[Identity],
-    (op, body): (OpCode, &[u8]),
+    op: OpCode,
+    body: &[u8],
     waited: Millis,
 ) -> Option<RefusalReason> {
     let config = database.settings();
@@ -62,8 +63,11 @@ pub(super) fn refuse_early(
 
 /// Returns the parent of a path; `None` if the leader refuses the path for a reason other than its ACL.
 fn parent(path: &str) -> Option<&str> {
-    let is_plain = !path.contains('\0') && !path::RESERVED.contains(&path);
-    path::split(path).filter(|_| is_plain).map(|(parent, _)| parent)
+    if path.contains('\0') || path::RESERVED.contains(&path) {
+        return None;
+    }
+    let (parent, _) = path::split(path)?;
+    Some(parent)
 }
 
 /// Checks ACLs as the leader will do, but against this server's tree. If a znode does not exist here, the leader

@@ -20,7 +20,7 @@ use crate::wire::txn::TxnHeader;
 /// The leader turns each forwarded write into exactly one txn, in the order in which they were sent. So a txn answers the
 /// oldest write if session and cxid match (zab.md 7). Some clients restart their cxids when they reconnect, so a claim with a random
 /// cxid goes before the writes of such a connection. Syncs come back in the same order, and responses that need no leader wait for
-/// their turn.
+/// the requests before them.
 #[derive(Debug, Default)]
 pub struct ForwardedRequests {
     queue: VecDeque<ForwardedRequest>,
@@ -49,19 +49,25 @@ enum ForwardedRequest {
     Relayed(LinkId),
     /// A sync that this server sent for itself at this time.
     Probe(Instant),
-    /// A response that needs no leader.
+    /// A response that needs no leader, and only waits for the requests before it.
     Answer(ErrorCode, Origin),
 }
 
 impl ForwardedRequest {
     fn is_answered_by(&self, txn: &TxnHeader) -> bool {
         let Self::Write { session, cxid, sent_after, origin } = self else { return false };
-        // A leader accepts the end of a session from any of its connections.
-        let closes = || matches!(origin, Origin::Request { request, .. } if request.op == OpCode::CLOSE_SESSION);
-        (*session, *cxid) == (txn.session, txn.cxid)
-            && txn.zxid > *sent_after
-            && txn.zxid.epoch() == sent_after.epoch()
-            && (txn.op != OpCode::CLOSE_SESSION || closes())
+        if *session != txn.session || *cxid != txn.cxid {
+            return false;
+        }
+        // Another connection of the session may have used the same cxid, before this write was sent or under a later leader.
+        if txn.zxid <= *sent_after || txn.zxid.epoch() != sent_after.epoch() {
+            return false;
+        }
+        // A leader accepts the end of a session from any of its connections, so that txn answers only a closeSession.
+        if txn.op == OpCode::CLOSE_SESSION {
+            return matches!(origin, Origin::Request { request, .. } if request.op == OpCode::CLOSE_SESSION);
+        }
+        true
     }
 
     fn connection(&self) -> Option<ConnectionId> {
@@ -118,7 +124,10 @@ impl ForwardedRequests {
     #[must_use]
     pub fn has_request_of(&self, session: SessionId) -> bool {
         let mut requests = self.interrupted.iter().chain(&self.queue);
-        requests.any(|request| matches!(request, ForwardedRequest::Write { session: of, origin, .. } if *of == session && !origin.is_claim()))
+        requests.any(|request| match request {
+            ForwardedRequest::Write { session: writer, origin, .. } => *writer == session && !origin.is_claim(),
+            _ => false,
+        })
     }
 
     /// Adds a sync that was sent to the leader.
@@ -142,7 +151,7 @@ impl ForwardedRequests {
         self.answer_first(database, now, wake);
     }
 
-    /// Adds a response that needs no leader and waits for its turn.
+    /// Adds a response that needs no leader and waits for the requests before it.
     pub fn push_answer(&mut self, error: ErrorCode, origin: Origin) {
         self.queue.push_back(ForwardedRequest::Answer(error, origin));
     }
@@ -168,10 +177,11 @@ impl ForwardedRequests {
 
     /// Sends the responses at the front of the queue that need no leader.
     pub fn answer_first(&mut self, database: &Database, now: Now, wake: &mut Vec<Waker>) {
-        while let Some(request) = self
-            .queue
-            .pop_front_if(|request| matches!(request, ForwardedRequest::Answer(..)) && self.interrupted.is_empty())
-        {
+        // Interrupted requests are older than all in the queue, and a client gets its responses in order.
+        if !self.interrupted.is_empty() {
+            return;
+        }
+        while let Some(request) = self.queue.pop_front_if(|request| matches!(request, ForwardedRequest::Answer(..))) {
             request.answer(database, now, wake);
         }
     }
@@ -196,7 +206,9 @@ impl ForwardedRequests {
 
     /// Drops the requests of the present role: their clients are disconnected.
     pub fn abandon(&mut self) {
-        self.queue.drain(..).for_each(|request| request.into_origin().abandon());
+        for request in self.queue.drain(..) {
+            request.into_origin().abandon();
+        }
         self.claims.clear();
     }
 
@@ -211,18 +223,19 @@ impl ForwardedRequests {
         self.moved.remove(&session);
     }
 
-    /// Notes where a txn's client is. A write that came too late tells nothing.
+    /// Updates `moved` with what a txn shows about where its client is.
     pub(super) fn note_writer(&mut self, txn: &TxnHeader, error: ErrorCode, origin: &Origin, database: &Database) {
-        match origin {
-            _ if error == ErrorCode::SESSION_MOVED => {}
-            _ if txn.op == OpCode::CLOSE_SESSION => self.arrived(txn.session),
-            Origin::Claim(_) => self.arrived(txn.session),
-            Origin::NoClientRecorded
-                if !self.has_moved(txn.session) && database.sessions().contains_key(&txn.session) =>
-            {
-                self.moved.insert(txn.session);
-            }
-            _ => {}
+        // A write that came too late tells nothing.
+        if error == ErrorCode::SESSION_MOVED {
+            return;
+        }
+        if txn.op == OpCode::CLOSE_SESSION || origin.is_claim() {
+            self.moved.remove(&txn.session);
+            return;
+        }
+        let is_from_elsewhere = matches!(origin, Origin::NoClientRecorded);
+        if is_from_elsewhere && !self.has_moved(txn.session) && database.sessions().contains_key(&txn.session) {
+            self.moved.insert(txn.session);
         }
     }
 
@@ -244,19 +257,39 @@ impl ForwardedRequests {
         {
             return Some(Origin::Claim(connection));
         }
-        let first = self.interrupted.iter().position(|request| matches!(request, ForwardedRequest::Write { .. }));
-        if let Some(at) = first.filter(|at| self.interrupted[*at].is_answered_by(txn)) {
-            // A write that its connection sent after a sync is in the history. So is everything that the sync had to wait for. The
-            // syncs of others must not rely on that: if the client has left, the txn may be an older one of its next connection.
-            let write = self.interrupted.remove(at)?;
-            let before: Vec<_> = self.interrupted.drain(..at).collect();
-            let (own, others): (Vec<_>, Vec<_>) =
-                before.into_iter().partition(|other| other.connection() == write.connection());
-            own.into_iter().for_each(|request| request.answer(database, now, wake));
-            others.into_iter().rev().for_each(|request| self.interrupted.push_front(request));
-            return Some(write.into_origin());
+        let first_write = self.interrupted.iter().position(|request| matches!(request, ForwardedRequest::Write { .. }));
+        if let Some(at) = first_write
+            && self.interrupted[at].is_answered_by(txn)
+        {
+            return self.take_interrupted_write(at, database, now, wake);
         }
         self.queue.pop_front_if(|request| request.is_answered_by(txn)).map(ForwardedRequest::into_origin)
+    }
+
+    /// Takes the interrupted write at position `at`, which the history has, and answers the earlier requests of its connection.
+    ///
+    /// A write that its connection sent after a sync is in the history. So is everything that the sync had to wait for. The syncs
+    /// of others must not rely on that: if the client has left, the txn may be an older one of its next connection.
+    fn take_interrupted_write(
+        &mut self,
+        at: usize,
+        database: &Database,
+        now: Now,
+        wake: &mut Vec<Waker>,
+    ) -> Option<Origin> {
+        let write = self.interrupted.remove(at)?;
+        let mut of_others = Vec::new();
+        for earlier in self.interrupted.drain(..at) {
+            if earlier.connection() == write.connection() {
+                earlier.answer(database, now, wake);
+            } else {
+                of_others.push(earlier);
+            }
+        }
+        for request in of_others.into_iter().rev() {
+            self.interrupted.push_front(request);
+        }
+        Some(write.into_origin())
     }
 }
 
@@ -267,7 +300,8 @@ mod tests {
     /// The client library kazoo restarts its request numbers with each connection.
     #[test]
     fn a_txn_of_an_earlier_or_a_later_connection_does_not_answer_a_request() {
-        let (session, sent_after) = (SessionId(7), Zxid::new(1, 5));
+        let session = SessionId(7);
+        let sent_after = Zxid::new(1, 5);
         let request = ForwardedRequest::Write { session, cxid: 1, sent_after, origin: Origin::NoClientRecorded };
         let answers =
             |zxid| request.is_answered_by(&TxnHeader { session, cxid: 1, zxid, time_ms: 0, op: OpCode::CREATE });

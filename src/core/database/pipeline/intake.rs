@@ -1,6 +1,7 @@
 //! Takes a connection's requests from the bytes that its client has sent, or lets them wait (`stages`).
 //!
-//! The I/O layer gives an [`Intake`] what it has read, and is told how much to read next and when to call again.
+//! The I/O layer gives an [`Intake`] what it has read, and is told how much to read next and when to call again. One such call is
+//! a *pass* ([`IntakePass`]).
 
 mod backlog;
 mod stages;
@@ -16,7 +17,7 @@ use parking_lot::MutexGuard;
 use self::waiting::{NextRequest, Waiting};
 pub use self::waiting::{Wait, WaitReason};
 use super::admission::PoolShare;
-use super::client_connection::{ReceiveTurn, keep_alive, receive_in, receive_too_long};
+use super::client_connection::{ReceiveBatch, WriteTurn, keep_alive, receive_in, receive_too_long};
 use super::{
     AdmissionControl, ClientConnection, ClientLimits, ConnectionPhase, ConnectionState, Database, FrameArrival,
     UNREAD_COUNTED_BYTES_MIN, WriteRequest,
@@ -28,9 +29,10 @@ use crate::wire::proto::{OpCode, RequestHeader};
 /// A connection takes no more requests while this many wait for a write to be applied, or this many bytes of them.
 const WAITING_MAX: usize = 1000;
 const WAITING_BYTES_MAX: usize = 16 << 20;
-/// The same for bytes of unsent responses.
+/// A connection takes no more requests while it has this many bytes of unsent responses.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
-/// The same while unread responses have no room. One more small response leaves the connection too small to be counted.
+/// Replaces [`UNSENT_BYTES_MAX`] while unread responses have no room. One more small response leaves the connection too small to
+/// be counted.
 const UNSENT_BYTES_WITHOUT_ROOM: usize = UNREAD_COUNTED_BYTES_MIN / 2;
 /// Reading the clock costs a tenth of a get. So this many quick requests in a row share one reading.
 const UNTIMED_MAX: usize = 16;
@@ -38,6 +40,11 @@ const UNTIMED_MAX: usize = 16;
 const QUICK_BYTES_MAX: usize = 4096;
 /// So much of a request that is too long is read before it is refused, to log its path, bytes.
 const TOO_LONG_START_BYTES: usize = 1024;
+/// The size of the length field with which each frame begins.
+const LENGTH_BYTES: usize = 4;
+/// The least and the most room that is reserved at once for the responses to many quick reads, bytes.
+const RESERVED_BYTES_MIN: usize = 8 << 10;
+const RESERVED_BYTES_MAX: usize = 64 << 10;
 
 /// The requests of one connection that have arrived and are not handled yet.
 #[derive(Debug, Default)]
@@ -56,17 +63,17 @@ pub struct IntakeContext<'a> {
     pub admission: &'a AdmissionControl,
     /// The limits in effect.
     pub limits: &'a ClientLimits,
-    /// Woken when it is the connection's turn in a queue.
+    /// Woken when a pool grants the share that the connection waits for.
     pub waker: &'a Waker,
     /// Bytes of output that were taken from the connection and are not sent yet.
     pub unsent: usize,
-    /// Whether the socket has taken output since the last turn.
+    /// Whether the socket has taken output since the last pass.
     pub has_taken_output: bool,
     /// Gives an empty buffer for many responses.
     pub spare_output: fn() -> Vec<u8>,
 }
 
-/// What the I/O layer has to do after a turn.
+/// What the I/O layer has to do after a pass.
 #[derive(Debug, Default)]
 pub struct IntakeOutcome {
     /// The first frame of the connection, for [`receive_connect_request`](super::receive_connect_request).
@@ -81,79 +88,115 @@ pub struct IntakeOutcome {
     pub has_progressed: bool,
     /// How many bytes may be read now.
     pub readable: usize,
-    /// When the next turn is due at the latest. If that is now, other connections go first.
+    /// When the next pass is due at the latest. If that is now, other connections go first.
     pub due: Option<Instant>,
     /// What the connection waits for.
     pub wait: Option<Wait>,
 }
 
-/// One turn of a connection, during which it and the database are locked.
+/// One pass over the input of a connection, during which it and the database are locked.
 #[derive(Debug)]
-pub struct IntakeTurn<'a> {
+pub struct IntakePass<'a> {
     context: IntakeContext<'a>,
     database: &'a Database,
     intake: &'a mut Intake,
     state: MutexGuard<'a, ConnectionState>,
     /// New bytes while `intake.input` is empty. They are copied only if they have to wait.
     arrived: &'a [u8],
+    /// Whether the client has shown in this pass that it is alive.
     has_heard: bool,
+    /// The phase when the pass began.
     first_phase: ConnectionPhase,
     /// Whether every request has to be checked against the limits, and not only large ones.
     checks_all: bool,
-    receiver: ReceiveTurn<'a>,
-    /// One part of the write window covers all writes that have arrived together. With it, the bytes of those so far.
-    write_turn: Option<(PoolShare, usize)>,
+    receiver: ReceiveBatch<'a>,
+    write_turn: Option<OpenTurn>,
     outcome: IntakeOutcome,
 }
 
+/// A part of the write window that is being filled. It covers all writes that have arrived together.
+#[derive(Debug)]
+struct OpenTurn {
+    share: PoolShare,
+    /// The bytes of the writes that were received under it so far.
+    used: usize,
+}
+
+/// The result of [`IntakePass::take_frames`].
+struct TakenFrames {
+    /// How many bytes of the input were handled or discarded.
+    bytes: usize,
+    /// Whether more can be handled at once.
+    has_more: bool,
+}
+
 impl IntakeContext<'_> {
-    /// Closing connections is not enough to limit their memory: each frees its buffer only in its next turn, after all others have
+    /// Whether the client leaves so much output unread that its requests have to wait. `buffered` is the output that the
+    /// connection still has.
+    ///
+    /// Closing connections is not enough to limit their memory: each frees its buffer only in its next pass, after all others have
     /// filled theirs.
     #[inline]
-    fn has_slow_reader(&self, unsent: usize) -> bool {
-        let unsent = self.unsent + unsent;
-        let has_room = || self.connection.statistics().unread.find_room(UNREAD_COUNTED_BYTES_MIN, false);
-        unsent >= UNSENT_BYTES_WITHOUT_ROOM && (unsent >= UNSENT_BYTES_MAX || !has_room())
+    fn has_slow_reader(&self, buffered: usize) -> bool {
+        let unsent = self.unsent + buffered;
+        if unsent < UNSENT_BYTES_WITHOUT_ROOM {
+            return false;
+        }
+        unsent >= UNSENT_BYTES_MAX || !self.connection.statistics().unread.find_room(UNREAD_COUNTED_BYTES_MIN, false)
     }
 
-    /// Why the connection begins no further request. `globalOutstandingLimit` applies only to the first one of a turn.
+    /// Why the connection begins no further request, if its own state is the cause.
     #[inline]
-    fn pause(&self, state: &ConnectionState, is_first: bool) -> Option<WaitReason> {
-        let is_server_busy = || self.connection.statistics().outstanding.load(Relaxed) >= self.limits.outstanding_max;
+    fn pause(&self, state: &ConnectionState) -> Option<WaitReason> {
         if self.has_slow_reader(state.unsent()) {
             return Some(WaitReason::OwnOutput);
         }
         let is_full =
             state.waiting() >= WAITING_MAX || state.waiting_bytes() >= WAITING_BYTES_MAX || state.expects_much();
-        (is_full || state.is_dismissed || is_first && state.waiting() > 0 && is_server_busy())
-            .then_some(WaitReason::OwnWrites)
+        if is_full || state.is_dismissed { Some(WaitReason::OwnWrites) } else { None }
+    }
+
+    /// Like [`Self::pause`], for the first request of a pass. `globalOutstandingLimit` applies only to that one, and only if the
+    /// connection has a request in flight.
+    #[inline]
+    fn pause_before_first(&self, state: &ConnectionState) -> Option<WaitReason> {
+        if let Some(reason) = self.pause(state) {
+            return Some(reason);
+        }
+        if state.waiting() > 0 && self.is_server_busy() { Some(WaitReason::OwnWrites) } else { None }
+    }
+
+    #[inline]
+    fn is_server_busy(&self) -> bool {
+        self.connection.statistics().outstanding.load(Relaxed) >= self.limits.outstanding_max
     }
 }
 
 impl Intake {
-    /// Whether the connection only waits for its client, so that the socket can be read without a turn.
+    /// Whether the connection only waits for its client, so that the socket can be read without a pass.
     #[must_use]
     #[inline]
     pub fn is_idle(&self, context: &IntakeContext<'_>) -> bool {
         let state = context.connection.lock();
-        self.input.is_empty() && self.waiting.is_none() && takes_frames(&state) && context.pause(&state, true).is_none()
+        let is_empty = self.input.is_empty() && self.waiting.is_none();
+        is_empty && takes_frames(&state) && context.pause_before_first(&state).is_none()
     }
 
     /// The bytes that are not handled yet, if new ones may be appended to them. A large frame has its capacity here.
     pub fn buffer(&mut self) -> Option<&mut BytesMut> {
-        self.waiting.as_ref().is_none_or(|waiting| waiting.backlog.is_none()).then_some(&mut self.input)
+        if self.backlog().is_some() { None } else { Some(&mut self.input) }
     }
 
-    /// Begins a turn. Call [`IntakeTurn::advance`] for as long as the connection may use its thread. `input` is `None` if nothing
+    /// Begins a pass. Call [`IntakePass::advance`] for as long as the connection may use its thread. `input` is `None` if nothing
     /// was read, and empty if the bytes were appended to [`Intake::buffer`].
-    pub fn turn<'a>(
+    pub fn begin_pass<'a>(
         &'a mut self,
         context: IntakeContext<'a>,
         database: &'a Database,
         input: Option<&'a [u8]>,
-    ) -> IntakeTurn<'a> {
+    ) -> IntakePass<'a> {
         let mut arrived = input.unwrap_or_default();
-        if let Some(backlog) = self.waiting.as_mut().and_then(|waiting| waiting.backlog.as_mut()) {
+        if let Some(backlog) = self.backlog_mut() {
             backlog.add(std::mem::take(&mut arrived));
         } else if !self.input.is_empty() {
             self.input.extend_from_slice(std::mem::take(&mut arrived));
@@ -161,7 +204,7 @@ impl Intake {
         let IntakeContext { connection, limits, .. } = context;
         let state = connection.lock();
         let is_limited = !limits.rates.is_empty() || limits.throttles() || connection.statistics().unread.is_tight();
-        IntakeTurn {
+        IntakePass {
             context,
             database,
             intake: self,
@@ -170,49 +213,59 @@ impl Intake {
             state,
             arrived,
             has_heard: input.is_some(),
-            receiver: ReceiveTurn::new(connection),
+            receiver: ReceiveBatch::new(connection),
             write_turn: None,
             outcome: IntakeOutcome::default(),
         }
     }
 }
 
-impl IntakeTurn<'_> {
+impl IntakePass<'_> {
     /// Works for at most a few milliseconds. Returns whether there is more to do.
     pub fn advance(&mut self, now: Now) -> bool {
         self.serve_backlog(now.instant);
         let has_more = if self.is_long_read_due() {
             self.advance_long_read(now.instant)
         } else if self.intake.input.is_empty() {
-            let (done, has_more) = self.take_frames(self.arrived, now);
-            self.arrived = &self.arrived[done..];
-            has_more
+            let taken = self.take_frames(self.arrived, now);
+            self.arrived = &self.arrived[taken.bytes..];
+            taken.has_more
         } else {
             let mut input = std::mem::take(&mut self.intake.input);
-            let (done, has_more) = self.take_frames(&input, now);
-            input.advance(done);
+            let taken = self.take_frames(&input, now);
+            input.advance(taken.bytes);
+            // An idle connection keeps no buffer.
             self.intake.input = if input.is_empty() { BytesMut::new() } else { input };
-            has_more
+            taken.has_more
         };
-        let has_more = self.outcome.wait.is_none() && (has_more || self.is_long_read_due() || self.refill());
-        self.outcome.due = has_more.then_some(now.instant);
+        let has_more = if self.outcome.wait.is_some() {
+            false
+        } else if has_more || self.is_long_read_due() {
+            true
+        } else {
+            self.refill()
+        };
+        self.outcome.due = if has_more { Some(now.instant) } else { None };
         has_more
     }
 
-    /// Ends the turn, and unlocks the connection.
+    /// Ends the pass, and unlocks the connection.
     #[must_use]
     pub fn end(mut self, now: Instant) -> IntakeOutcome {
         self.end_write_turn(now);
         self.intake.input.extend_from_slice(self.arrived);
+        // A request that is handled renews the session. The bytes of an incomplete or waiting one do so here.
         if self.has_heard && self.outcome.frames == 0 && self.state.is_open() {
             keep_alive(self.database, self.context.connection, &mut self.state, now);
         }
         if self.state.is_dismissed && self.state.phase() == ConnectionPhase::Open && self.state.waiting() == 0 {
             // The client has its whole session timeout to reconnect, however long ago its last ping was.
-            self.state.heartbeat().iter().for_each(|heartbeat| heartbeat.touch(now));
+            if let Some(heartbeat) = self.state.heartbeat() {
+                heartbeat.touch(now);
+            }
             self.state.close_unwoken();
         }
-        self.outcome.readable = if takes_frames(&self.state) { self.plan_next_turn(now) } else { 0 };
+        self.outcome.readable = if takes_frames(&self.state) { self.plan_next_pass(now) } else { 0 };
         self.intake.waiting.take_if(|waiting| waiting.is_idle());
         if matches!(self.state.phase(), ConnectionPhase::Closing | ConnectionPhase::Held { closes: true }) {
             *self.intake = Intake::default();
@@ -225,34 +278,43 @@ impl IntakeTurn<'_> {
     /// The last write holds the part of the write window that was used, until it is answered.
     #[inline]
     fn end_write_turn(&mut self, now: Instant) {
-        if let Some((mut turn, bytes)) = self.write_turn.take().filter(|(_, bytes)| *bytes > 0) {
-            turn.shrink_to(bytes);
-            self.state.last_write().into_iter().zip([turn]).for_each(|(write, turn)| write.turn = Some((turn, now)));
+        let Some(OpenTurn { mut share, used }) = self.write_turn.take() else { return };
+        if used == 0 {
+            return;
+        }
+        share.shrink_to(used);
+        if let Some(write) = self.state.last_write() {
+            write.turn = Some(WriteTurn { share, began_at: now });
         }
     }
 
-    /// Handles frames that can share one reading of the clock. Returns the number of bytes used, and whether more may follow.
-    fn take_frames(&mut self, input: &[u8], now: Now) -> (usize, bool) {
+    /// Handles frames that can share one reading of the clock.
+    fn take_frames(&mut self, input: &[u8], now: Now) -> TakenFrames {
         let mut done = self.skip(input, 0);
         for _ in 0..UNTIMED_MAX {
-            let Some(next) = self.next_request(&input[done..], now.instant) else { return (done, false) };
+            let Some(next) = self.next_request(&input[done..], now.instant) else {
+                return TakenFrames { bytes: done, has_more: false };
+            };
             self.outcome.frames += 1;
-            if next.start.len() < next.length {
-                let (arrival, start) = (self.arrival(now), (next.start, next.length));
-                receive_too_long(self.database, self.context.connection, &mut self.state, start, arrival);
-                return (done + self.skip(&input[done..], 4 + next.length), true);
+            if !next.is_complete() {
+                let arrival = self.arrival(now);
+                let connection = self.context.connection;
+                receive_too_long(self.database, connection, &mut self.state, next.start, next.length, arrival);
+                done += self.skip(&input[done..], next.frame_bytes());
+                return TakenFrames { bytes: done, has_more: true };
             }
-            done += 4 + next.length;
+            done += next.frame_bytes();
             if self.state.phase() == ConnectionPhase::New {
-                (self.outcome.connect_request, self.intake.waiting) = (Some(next.start.to_vec()), None);
-                return (done, false);
+                self.outcome.connect_request = Some(next.start.to_vec());
+                self.intake.waiting = None;
+                return TakenFrames { bytes: done, has_more: false };
             }
             self.handle(&next, now);
             if done == input.len() || !is_quick(next.start) {
                 break;
             }
         }
-        (done, done < input.len() || self.intake.waiting.is_some())
+        TakenFrames { bytes: done, has_more: done < input.len() || self.intake.waiting.is_some() }
     }
 
     /// The request that `input` begins with, if it is to be handled now. It is incomplete only if it exceeds `jute.maxbuffer`.
@@ -263,88 +325,150 @@ impl IntakeTurn<'_> {
         }
         // A request that has begun to wait goes on, so that a paused connection holds nothing.
         let has_begun = self.intake.waiting.as_ref().is_some_and(|waiting| waiting.has_begun());
-        if !has_begun && let Some(reason) = self.context.pause(&self.state, self.outcome.frames == 0) {
+        if !has_begun && let Some(reason) = self.pause() {
             self.outcome.wait = Some(Wait { reason, deadline: None });
             return None;
         }
-        let (announced, max) = (frame_length(input)?, self.context.limits.settings.frame_bytes_max);
-        let Some(length) = usize::try_from(announced).ok().filter(|length| *length <= max || self.state.is_open())
-        else {
-            debug!(
-                client = %self.context.connection.address(), length = announced, max,
-                "closing a client connection: a request is longer than jute.maxbuffer allows, or its length is negative"
-            );
-            self.state.cut();
-            return None;
-        };
-        if length > max {
-            let start = input.get(4..4 + (length - 1).min(TOO_LONG_START_BYTES))?;
+        let length = self.checked_length(input)?;
+        let after_length = &input[LENGTH_BYTES..];
+        if length > self.context.limits.settings.frame_bytes_max {
+            // At least one byte is left out, which tells the caller that the request is too long.
+            let start = after_length.get(..(length - 1).min(TOO_LONG_START_BYTES))?;
             return Some(NextRequest { start, length, arrived: 0 });
         }
-        let next = NextRequest { start: &input[4..input.len().min(4 + length)], length, arrived: input.len() };
-        let (is_complete, large) = (next.start.len() == length, self.context.admission.large_bytes());
-        // A client that announces a large frame and sends little of it costs no memory.
-        let is_checked = if is_complete {
-            // A turn covers what had arrived when it was asked for, and not the backlog behind that.
-            if self.write_turn.as_ref().is_some_and(|(turn, bytes)| *bytes > 0 && bytes + length > turn.amount) {
-                self.end_write_turn(now);
-            }
-            let is_small = length + self.state.waiting_bytes() <= self.context.admission.small_bytes;
-            self.checks_all
-                || has_begun
-                || self.context.connection.awaits_claim()
-                || !is_small && self.write_turn.is_none()
-        } else {
-            has_begun || length > large && input.len() >= large / 2
-        };
-        self.outcome.wait = if is_checked { self.admit(&next, now).err() } else { None };
-        (is_complete && self.outcome.wait.is_none()).then_some(next)
+        let start = &after_length[..length.min(after_length.len())];
+        let next = NextRequest { start, length, arrived: input.len() };
+        if next.is_complete() {
+            self.end_write_turn_if_full(length, now);
+        }
+        self.outcome.wait = if has_begun || self.may_have_to_wait(&next) { self.admit(&next, now).err() } else { None };
+        if next.is_complete() && self.outcome.wait.is_none() { Some(next) } else { None }
     }
 
+    /// Why the connection begins no further request now.
+    #[inline]
+    fn pause(&self) -> Option<WaitReason> {
+        if self.outcome.frames == 0 {
+            self.context.pause_before_first(&self.state)
+        } else {
+            self.context.pause(&self.state)
+        }
+    }
+
+    /// The length of the next request, if that has arrived. An invalid one closes the connection.
+    #[inline]
+    fn checked_length(&mut self, input: &[u8]) -> Option<usize> {
+        let announced = frame_length(input)?;
+        let max = self.context.limits.settings.frame_bytes_max;
+        // A request that is too long can be answered with an error, but only within a session.
+        if let Ok(length) = usize::try_from(announced)
+            && (length <= max || self.state.is_open())
+        {
+            return Some(length);
+        }
+        debug!(
+            client = %self.context.connection.address(), length = announced, max,
+            "closing a client connection: a request is longer than jute.maxbuffer allows, or its length is negative"
+        );
+        self.state.cut();
+        None
+    }
+
+    /// Ends the turn unless it has room for `length` more bytes. It covers what had arrived when it was asked for, and not the
+    /// backlog behind that.
+    #[inline]
+    fn end_write_turn_if_full(&mut self, length: usize, now: Instant) {
+        if let Some(turn) = &self.write_turn
+            && turn.used > 0
+            && turn.used + length > turn.share.amount
+        {
+            self.end_write_turn(now);
+        }
+    }
+
+    /// Whether a new request has to go through the stages of admission. Most requests do not.
+    #[inline]
+    fn may_have_to_wait(&self, next: &NextRequest<'_>) -> bool {
+        if next.is_complete() {
+            return self.checks_all || self.context.connection.awaits_claim() || self.needs_write_turn(next.length);
+        }
+        // A client that announces a large frame and sends little of it costs no memory.
+        let large = self.context.admission.large_bytes();
+        next.length > large && next.arrived >= large / 2
+    }
+
+    /// Whether a write of `length` bytes would have to ask for a turn.
+    #[inline]
+    fn needs_write_turn(&self, length: usize) -> bool {
+        let is_small = length + self.state.waiting_bytes() <= self.context.admission.small_bytes;
+        !is_small && self.write_turn.is_none()
+    }
+
+    /// Handles a request that is complete and need not wait any longer.
     #[inline]
     fn handle(&mut self, next: &NextRequest<'_>, now: Now) {
         let arrival = self.arrival(now);
-        let ticket = self.intake.waiting.as_mut().and_then(|waiting| waiting.end_wait(&self.state, now.instant));
+        let ticket = match &mut self.intake.waiting {
+            Some(waiting) => waiting.end_wait(&self.state, now.instant),
+            None => None,
+        };
         if self.checks_all && self.drops_stale_request(next.start, arrival.waited) {
             return;
         }
-        match receive_in(&mut self.receiver, self.database, &mut self.state, next.start, (arrival, None)) {
+        match receive_in(&mut self.receiver, self.database, &mut self.state, next.start, arrival, None) {
             Some(request) => {
                 self.outcome.writes.push(request);
-                self.write_turn.iter_mut().for_each(|(_, bytes)| *bytes += next.length);
+                if let Some(turn) = &mut self.write_turn {
+                    turn.used += next.length;
+                }
                 if self.checks_all {
                     self.count_outstanding(ticket);
                 }
             }
-            None if self.outcome.frames == 1 && next.arrived > 4 + next.length && is_quick(next.start) => {
-                // The other responses are probably as long. A buffer that grew with them would be copied several times.
-                let expected = self.state.unsent().saturating_mul(next.arrived / (4 + next.length) - 1);
-                if expected >= 8 << 10 {
-                    self.state.reserve_out(expected.min(64 << 10), self.context.spare_output);
-                }
-            }
+            None if self.outcome.frames == 1 => self.reserve_for_similar_reads(next),
             None => {}
         }
     }
 
+    /// Makes room for the responses to the requests behind the `first` read of a pass. They are probably as long as its own, and a
+    /// buffer that grew with them would be copied several times.
     #[inline]
-    fn arrival(&self, Now { instant: now, wall }: Now) -> FrameArrival {
-        let waiting = self.intake.waiting.as_deref();
-        let waited = waiting.and_then(|waiting| waiting.throttled_since).map_or(Millis::ZERO, |since| now.since(since));
-        let backlog = waiting.and_then(|waiting| waiting.backlog.as_ref());
-        let renews_session = backlog.is_none_or(|backlog| backlog.is_overdue(&self.state, now));
-        FrameArrival { now, wall, waited, renews_session }
+    fn reserve_for_similar_reads(&mut self, first: &NextRequest<'_>) {
+        if first.arrived <= first.frame_bytes() || !is_quick(first.start) {
+            return;
+        }
+        let further_requests = first.arrived / first.frame_bytes() - 1;
+        let expected = self.state.unsent().saturating_mul(further_requests);
+        if expected >= RESERVED_BYTES_MIN {
+            self.state.reserve_out(expected.min(RESERVED_BYTES_MAX), self.context.spare_output);
+        }
     }
 
-    /// Discards what `input` has of a request that is too long, with `more` bytes of a new one. Returns the number of bytes.
+    /// How the next request has arrived: whether it was throttled, and whether it comes from a backlog.
+    #[inline]
+    fn arrival(&self, now: Now) -> FrameArrival {
+        let mut arrival = FrameArrival { now: now.instant, wall: now.wall, waited: Millis::ZERO, renews_session: true };
+        let Some(waiting) = &self.intake.waiting else { return arrival };
+        if let Some(since) = waiting.throttled_since {
+            arrival.waited = now.since(since);
+        }
+        if let Some(backlog) = &waiting.backlog {
+            arrival.renews_session = backlog.is_overdue(&self.state, now.instant);
+        }
+        arrival
+    }
+
+    /// Discards the bytes at the start of `input` that belong to a request which is too long, and returns their number. `more` is
+    /// the size of such a request if it begins there, and otherwise 0.
     #[inline]
     fn skip(&mut self, input: &[u8], more: usize) -> usize {
         if more == 0 && self.intake.waiting.is_none() {
             return 0;
         }
-        let rest = &mut self.intake.waiting.get_or_insert_default().skip;
-        let skipped = input.len().min(*rest + more);
-        *rest = *rest + more - skipped;
+        let waiting = self.intake.waiting.get_or_insert_default();
+        let unwanted = waiting.skip + more;
+        let skipped = input.len().min(unwanted);
+        waiting.skip = unwanted - skipped;
         skipped
     }
 }

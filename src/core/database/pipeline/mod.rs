@@ -43,7 +43,7 @@ mod trace;
 mod unread_answers;
 mod znode_loader;
 
-pub use activity::{Activity, BusyPaths, RequestStage, SlowRequest, path_of_request};
+pub use activity::{Activity, BusyPaths, PathRate, RequestStage, SlowRequest, path_of_request};
 pub use admission::{AdmissionControl, ClientLimits};
 pub(crate) use audit::login_failed;
 pub use audit::{audit_action, audit_server, logged_in};
@@ -56,7 +56,7 @@ pub use commit::{Applied, InFlight, InFlightItem, Origin, SyncBarrier, SyncReque
 pub use database::{Database, DatabaseLimits, DigestLog, DigestSample, SharedDatabase};
 pub use database_builder::DatabaseBuilder;
 pub use forwarded::{ForwardedRequests, SyncOutcome};
-pub use intake::{Intake, IntakeContext, IntakeOutcome, IntakeTurn, Wait, WaitReason};
+pub use intake::{Intake, IntakeContext, IntakeOutcome, IntakePass, Wait, WaitReason};
 pub use outstanding_changes::{ChangeCounts, OutstandingChanges};
 pub use prepare::{
     PrepareConfig, Prepared, Requester, SEQUENCE_WARNING, TxnPreparer, makes_ephemeral, multi_result_ops,

@@ -8,7 +8,7 @@ use foldhash::fast::FixedState;
 use hashbrown::hash_map::EntryRef;
 use hashbrown::{HashMap, HashSet};
 
-use super::pending_usage::{PendingUsage, UsageChange, memory_growth};
+use super::pending_usage::{PendingUsage, UsageChange, UsageSavepoint, memory_growth};
 use crate::database::tree::{
     AclId, ContentCrc, QuotaUsage, StoredStat, Tree, ZnodeId, ZnodeOwner, ZnodeRef, digest_covers,
 };
@@ -110,11 +110,13 @@ impl FutureZnode {
     }
 }
 
+/// The last proposed change of one path.
 #[derive(Debug, Clone)]
 struct ChangeRecord {
     zxid: Zxid,
     /// `None`: the znode will be deleted.
     znode: Option<FutureZnode>,
+    /// What the znode will add to the tree digest.
     digest: u64,
 }
 
@@ -129,12 +131,14 @@ impl ChangeRecord {
 #[derive(Debug)]
 pub struct OutstandingChanges {
     by_path: HashMap<Arc<str>, ChangeRecord, FixedState>,
+    /// Every change, oldest first. A path that several txns change is here several times.
     by_zxid: VecDeque<(Zxid, Arc<str>)>,
     /// The paths of znodes that will have an owner, by owner. This index makes it cheap to end many sessions at once.
     owned: HashMap<i64, HashSet<Arc<str>, FixedState>, FixedState>,
     /// The sessions that a txn closes. Their ephemerals in the tree count as deleted without a record: there can be so many that
     /// the records would take several times the memory of the tree.
     closed: HashSet<i64, FixedState>,
+    /// The sessions in `closed`, with the txns that close them, oldest first.
     closed_by_zxid: VecDeque<(Zxid, SessionId)>,
     /// The tree digest after all these changes.
     digest: u64,
@@ -161,8 +165,16 @@ pub struct ChangeCounts {
 #[derive(Debug)]
 pub(super) struct Savepoint {
     digest: u64,
+    /// The length of `by_zxid`.
     changes: usize,
-    usage: (usize, usize),
+    usage: UsageSavepoint,
+}
+
+/// What the deletion of some ephemerals adds. The numbers are negative.
+#[derive(Default)]
+struct FreedUsage {
+    added: QuotaUsage,
+    memory_bytes: i64,
 }
 
 impl OutstandingChanges {
@@ -206,31 +218,41 @@ impl OutstandingChanges {
 
     /// Deletes the ephemerals that a session will have, and calls `deleted` for each. It does not change their parents.
     pub(super) fn close_session(&mut self, zxid: Zxid, tree: &Tree, session: SessionId, mut deleted: impl FnMut(&str)) {
-        let (owner, is_open) = (ZnodeOwner::Session(session), !self.closed.contains(&session.0));
-        let is_mine =
-            |znode: &&FutureZnode| ZnodeOwner::from_stored(znode.stat.owner, tree.options().ttl_encoding) == owner;
-        let proposed: Vec<_> = self.owned.get(&session.0).into_iter().flatten().map(ToString::to_string).collect();
-        let mut freed: BTreeMap<Option<Arc<str>>, (QuotaUsage, i64)> = BTreeMap::new();
+        let owner = ZnodeOwner::Session(session);
+        let was_closed = self.closed.contains(&session.0);
+        let proposed: Vec<String> = match self.owned.get(&session.0) {
+            Some(paths) => paths.iter().map(ToString::to_string).collect(),
+            None => Vec::new(),
+        };
+        // By the path of the quota that they count towards.
+        let mut freed: BTreeMap<Option<Arc<str>>, FreedUsage> = BTreeMap::new();
         for path in tree.unsorted_ephemerals_of(session).chain(proposed) {
             let path = path.as_str();
             if let Some(record) = self.by_path.get(path) {
+                let Some(before) = &record.znode else { continue };
                 // After its deletion, a znode may be created again by another session.
-                let Some(before) = record.znode.as_ref().filter(is_mine).cloned() else { continue };
+                if ZnodeOwner::from_stored(before.stat.owner, tree.options().ttl_encoding) != owner {
+                    continue;
+                }
+                let before = before.clone();
                 deleted(path);
                 self.change(zxid, tree, path, Some(&before), None);
-            } else if let Some(znode) = tree.find(path).filter(|_| is_open) {
+            } else if !was_closed && let Some(znode) = tree.find(path) {
+                // This znode gets no record: `closed` hides it.
                 deleted(path);
                 self.digest = self.digest.wrapping_sub(znode.digest(path));
-                let added = QuotaUsage { count: -1, bytes: -(znode.data().map_or(0, <[u8]>::len) as i64) };
-                let (sum, memory_bytes) = freed.entry(tree.quota_subject(path).map(Arc::from)).or_default();
-                (sum.count, sum.bytes) = (sum.count + added.count, sum.bytes + added.bytes);
-                *memory_bytes += memory_growth(added, path.len());
+                let data_length = znode.data().map_or(0, <[u8]>::len);
+                let added = QuotaUsage { count: -1, bytes: -(data_length as i64) };
+                let sum = freed.entry(tree.quota_subject(path).map(Arc::from)).or_default();
+                sum.added.count += added.count;
+                sum.added.bytes += added.bytes;
+                sum.memory_bytes += memory_growth(added, path.len());
             }
         }
         if !freed.is_empty() && self.closed.insert(session.0) {
             self.closed_by_zxid.push_back((zxid, session));
         }
-        for (quota, (added, memory_bytes)) in freed {
+        for (quota, FreedUsage { added, memory_bytes }) in freed {
             self.usage.add_memory(zxid, memory_bytes);
             if quota.is_some() {
                 self.usage.add(UsageChange { zxid, added, quota, owner: None });
@@ -248,15 +270,19 @@ impl OutstandingChanges {
     pub(super) fn subtree(&self, tree: &Tree, top: &str, paths_max: usize, bytes_max: usize) -> Option<Vec<String>> {
         let staying = |znode: ZnodeRef<'_>| {
             let path = znode.path();
-            let record = self.by_path.get(path.as_str());
-            record.map_or_else(|| !self.is_closed(znode), |record| record.znode.is_some()).then_some(path)
+            let stays = match self.by_path.get(path.as_str()) {
+                Some(record) => record.znode.is_some(),
+                None => !self.is_closed(znode),
+            };
+            if stays { Some(path) } else { None }
         };
         let present = tree.find(top).into_iter().flat_map(ZnodeRef::subtree).filter_map(staying);
         let is_new = |(path, record): &(&Arc<str>, &ChangeRecord)| {
             record.znode.is_some() && is_inside(path, top) && tree.find(path).is_none()
         };
         let new = self.by_path.iter().filter(is_new).map(|(path, _)| path.to_string());
-        let (mut paths, mut bytes) = (Vec::new(), 0);
+        let mut paths = Vec::new();
+        let mut bytes = 0;
         for path in present.chain(new) {
             bytes += path.len();
             if paths.len() == paths_max || bytes > bytes_max {
@@ -264,6 +290,7 @@ impl OutstandingChanges {
             }
             paths.push(path);
         }
+        // A parent's path is a prefix of its children's, so in descending order it comes after them.
         paths.sort_unstable_by(|a, b| b.cmp(a));
         Some(paths)
     }
@@ -277,7 +304,10 @@ impl OutstandingChanges {
         before: Option<&FutureZnode>,
         mut after: Option<FutureZnode>,
     ) {
-        if before.map(|znode| znode.data_length) != after.as_ref().map(|znode| znode.data_length) {
+        // The usage changes if the znode is created or deleted, or its data get another length.
+        let length_before = before.map(|znode| znode.data_length);
+        let length_after = after.as_ref().map(|znode| znode.data_length);
+        if length_before != length_after {
             self.change_usage(zxid, tree, path, before, after.as_ref());
         }
         let digest = after.as_mut().map_or(0, |znode| znode.digest(tree, path));
@@ -287,12 +317,13 @@ impl OutstandingChanges {
             EntryRef::Occupied(mut entry) => (Arc::clone(entry.key()), Some(entry.insert(record))),
             EntryRef::Vacant(entry) => (Arc::clone(entry.insert_entry_with_key(path.into(), record).key()), None),
         };
-        let gone = match (&old, before.map(|znode| znode.contents)) {
+        // The tree digest is the sum of the digests of all znodes.
+        let old_digest = match (&old, before.map(|znode| znode.contents)) {
             (Some(old), _) => old.digest,
             (None, Some(FutureContents::Present(id))) => tree.znode(id).digest(path),
             (None, Some(FutureContents::New(_)) | None) => 0,
         };
-        self.digest = self.digest.wrapping_sub(gone).wrapping_add(digest);
+        self.digest = self.digest.wrapping_sub(old_digest).wrapping_add(digest);
         self.change_owner(&key, old.as_ref().map_or(0, ChangeRecord::owner), owner);
         if self.in_multi {
             self.undo.push((Arc::clone(&key), old));
@@ -315,11 +346,14 @@ impl OutstandingChanges {
         if !self.counts_ephemerals && !tree.has_quotas() {
             return;
         }
-        let stored_owner = before.xor(after).filter(|_| self.counts_ephemerals).map(|znode| znode.stat.owner);
-        let owner = match stored_owner.map(|owner| ZnodeOwner::from_stored(owner, tree.options().ttl_encoding)) {
-            Some(ZnodeOwner::Session(session)) => Some(session),
-            Some(_) | None => None,
-        };
+        let created_or_deleted = before.xor(after);
+        let mut owner = None;
+        if self.counts_ephemerals
+            && let Some(znode) = created_or_deleted
+            && let ZnodeOwner::Session(session) = ZnodeOwner::from_stored(znode.stat.owner, tree.options().ttl_encoding)
+        {
+            owner = Some(session);
+        }
         self.usage.add(UsageChange { zxid, added, quota: tree.quota_subject(path).map(Arc::from), owner });
     }
 
@@ -328,6 +362,7 @@ impl OutstandingChanges {
         tree.num_ephemerals_of(session) + self.owned.get(&session.0).map_or(0, HashSet::len)
     }
 
+    /// Moves a path in the index `owned`. The owner 0 stands for none.
     fn change_owner(&mut self, path: &Arc<str>, before: i64, after: i64) {
         if before == after {
             return;
@@ -347,7 +382,7 @@ impl OutstandingChanges {
     /// Begins a multi: the changes that follow can be rolled back.
     pub(super) fn begin(&mut self) -> Savepoint {
         self.in_multi = true;
-        Savepoint { digest: self.digest, changes: self.by_zxid.len(), usage: self.usage.lengths() }
+        Savepoint { digest: self.digest, changes: self.by_zxid.len(), usage: self.usage.savepoint() }
     }
 
     /// Ends a successful multi: its changes stay.
@@ -368,7 +403,7 @@ impl OutstandingChanges {
             self.change_owner(&path, undone.as_ref().map_or(0, ChangeRecord::owner), owner);
         }
         self.by_zxid.truncate(to.changes);
-        self.usage.truncate(to.usage);
+        self.usage.roll_back(to.usage);
         self.digest = to.digest;
     }
 
@@ -380,6 +415,7 @@ impl OutstandingChanges {
             self.closed.remove(&session.0);
         }
         while let Some((_, path)) = self.by_zxid.pop_front_if(|(of, _)| *of <= zxid) {
+            // The record stays if a later txn has changed the path again.
             if let EntryRef::Occupied(entry) = self.by_path.entry_ref(&*path)
                 && entry.get().zxid <= zxid
             {
@@ -391,7 +427,8 @@ impl OutstandingChanges {
         if before > left && self.by_path.capacity() > ROOM_KEPT.max(8 * left) {
             self.by_path.shrink_to(ROOM_KEPT / 2);
         }
-        let added = before.saturating_sub(std::mem::replace(&mut self.left, left));
+        let added = before.saturating_sub(self.left);
+        self.left = left;
         ChangeCounts { added, removed: before - left }
     }
 }

@@ -23,15 +23,26 @@ pub(super) struct UsageChange {
 pub(super) struct PendingUsage {
     /// By how much each change lets the memory of the tree grow.
     growths: VecDeque<(Zxid, i64)>,
+    /// The sum of `growths`.
     memory_bytes: i64,
     changes: VecDeque<UsageChange>,
+    /// The sums of `changes` by the path of the quota. Sums of zero are left out.
     quotas: BTreeMap<Arc<str>, QuotaUsage>,
+    /// The number of ephemerals that `changes` add, by owner. Sums of zero are left out.
     ephemerals: BTreeMap<SessionId, i64>,
+}
+
+/// The lengths of the queues of a [`PendingUsage`] before a multi.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct UsageSavepoint {
+    growths: usize,
+    changes: usize,
 }
 
 /// By how much the tree's memory grows, bytes.
 pub(super) const fn memory_growth(added: QuotaUsage, path_length: usize) -> i64 {
-    added.bytes + added.count * (ZNODE_BYTES as i64 + path_length as i64)
+    let bytes_per_znode = ZNODE_BYTES as i64 + path_length as i64;
+    added.bytes + added.count * bytes_per_znode
 }
 
 impl PendingUsage {
@@ -64,23 +75,27 @@ impl PendingUsage {
         }
     }
 
-    /// What [`PendingUsage::truncate`] goes back to.
-    pub(super) fn lengths(&self) -> (usize, usize) {
-        (self.growths.len(), self.changes.len())
+    /// What [`PendingUsage::roll_back`] goes back to.
+    pub(super) fn savepoint(&self) -> UsageSavepoint {
+        UsageSavepoint { growths: self.growths.len(), changes: self.changes.len() }
     }
 
-    /// Removes the changes that were added since.
-    pub(super) fn truncate(&mut self, (growths, changes): (usize, usize)) {
-        self.memory_bytes -= self.growths.drain(growths..).map(|(_, bytes)| bytes).sum::<i64>();
-        for change in self.changes.split_off(changes) {
+    /// Removes the changes that were added since the savepoint.
+    pub(super) fn roll_back(&mut self, to: UsageSavepoint) {
+        for (_, bytes) in self.growths.drain(to.growths..) {
+            self.memory_bytes -= bytes;
+        }
+        for change in self.changes.split_off(to.changes) {
             self.count(&change, -1);
         }
     }
 
+    /// Adds a change to the sums if `sign` is 1, and takes it out of them if `sign` is -1.
     fn count(&mut self, change: &UsageChange, sign: i64) {
         if let Some(quota) = &change.quota {
             let sum = self.quotas.entry(Arc::clone(quota)).or_default();
-            (sum.count, sum.bytes) = (sum.count + sign * change.added.count, sum.bytes + sign * change.added.bytes);
+            sum.count += sign * change.added.count;
+            sum.bytes += sign * change.added.bytes;
             if *sum == QuotaUsage::default() {
                 self.quotas.remove(quota);
             }

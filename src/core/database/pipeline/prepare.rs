@@ -115,13 +115,27 @@ struct TxnContext<'a> {
     header: TxnHeader,
 }
 
+/// What a create makes.
+#[derive(Clone, Copy)]
+struct CreateMode {
+    kind: CreateKind,
+    /// Whether a sequence number is appended to the path.
+    is_sequential: bool,
+}
+
 impl TxnPreparer {
     /// Prepares txns after `last_zxid`, which `tree` has applied.
     #[must_use]
     pub fn new(config: PrepareConfig, tree: &Tree, last_zxid: Zxid) -> Self {
         let outstanding = OutstandingChanges::new(tree.options().hash_seed, tree.digest());
-        let (limits, pace) = Default::default();
-        Self { config, outstanding, limits, pace, last_zxid, arena: BytesMut::new() }
+        Self {
+            config,
+            outstanding,
+            limits: WriteLimits::default(),
+            pace: BulkPace::default(),
+            last_zxid,
+            arena: BytesMut::new(),
+        }
     }
 
     /// The zxid of the last prepared txn.
@@ -216,7 +230,9 @@ impl TxnPreparer {
         let txn = SetDataTxn { path: path::CONFIG.into(), data: Some(text.as_bytes()), version: -1 };
         Txn::SetData(txn).encode(OpCode::RECONFIG, out);
         let mut after = before.clone();
-        (after.stat.version, after.stat.mzxid, after.stat.mtime) = (-1, context.header.zxid.0, context.header.time_ms);
+        after.stat.version = -1;
+        after.stat.mzxid = context.header.zxid.0;
+        after.stat.mtime = context.header.time_ms;
         after.data_length = text.len();
         after.contents = self.contents(path::CONFIG, Some(text.as_bytes()));
         self.outstanding.change(context.header.zxid, context.tree, path::CONFIG, Some(before), Some(after));
@@ -252,6 +268,20 @@ impl TxnPreparer {
         prepared
     }
 
+    /// The zxid of the next txn; `None` if the epoch is full.
+    #[inline]
+    fn next_zxid(&self) -> Option<Zxid> {
+        match (self.last_zxid.next(), self.config.epoch_txns_max) {
+            (Some(zxid), Some(max)) if zxid.counter() > max => None,
+            (Some(zxid), _) => Some(zxid),
+            (None, Some(_)) => None,
+            // A standalone server needs no election to begin the next epoch.
+            (None, None) => Some(Zxid::new(self.last_zxid.epoch().checked_add(1)?, 0)),
+        }
+    }
+
+    /// Prepares a txn with the next zxid. `make` checks the request, records its changes in `outstanding`, appends the content of
+    /// the log record, and returns the `result_ops`. If it fails, the txn becomes an error txn.
     fn txn(
         &mut self,
         now: Now,
@@ -260,16 +290,7 @@ impl TxnPreparer {
         op: OpCode,
         make: impl FnOnce(&mut Self, &TxnContext<'_>, &mut BytesMut) -> Result<Box<[OpCode]>, ErrorCode>,
     ) -> Prepared {
-        let zxid = match self.last_zxid.next() {
-            Some(zxid) if self.config.epoch_txns_max.is_some_and(|max| zxid.counter() > max) => {
-                return Prepared::EpochFull;
-            }
-            Some(zxid) => zxid,
-            None => match self.last_zxid.epoch().checked_add(1) {
-                Some(epoch) if self.config.epoch_txns_max.is_none() => Zxid::new(epoch, 0),
-                Some(_) | None => return Prepared::EpochFull,
-            },
-        };
+        let Some(zxid) = self.next_zxid() else { return Prepared::EpochFull };
         self.last_zxid = zxid;
         let Requester { session, cxid, identities, is_local } = requester;
         let header = TxnHeader { session, cxid, zxid, time_ms: now.wall.unix_millis(), op };
@@ -293,6 +314,12 @@ impl TxnPreparer {
                 Box::default()
             }
         };
+        Prepared::Txn { zxid, body: self.split_off_record(out), result_ops }
+    }
+
+    /// Takes the finished record from the arena, and puts the rest of the arena back.
+    #[inline]
+    fn split_off_record(&mut self, mut out: BytesMut) -> Bytes {
         // A record keeps alive the buffer in which it was encoded. After a large request has failed, its error record of a few
         // bytes must not pin the large buffer.
         let body = if out.len() < RECORD_BYTES && out.capacity() > ARENA_BYTES {
@@ -306,7 +333,7 @@ impl TxnPreparer {
             out = BytesMut::with_capacity(ARENA_BYTES);
         }
         self.arena = out;
-        Prepared::Txn { zxid, body, result_ops }
+        body
     }
 
     fn client_write(
@@ -317,8 +344,8 @@ impl TxnPreparer {
     ) -> Result<Box<[OpCode]>, ErrorCode> {
         match request {
             Request::Create(create) => {
-                let kind = self.kind_outside_multi(create)?;
-                self.create(context, create, kind, out)?;
+                let mode = self.mode_outside_multi(create)?;
+                self.create(context, create, mode, out)?;
             }
             Request::Delete(delete) => self.delete(context, delete, out)?,
             Request::SetData(set_data) => self.set_data(context, set_data, out)?,
@@ -351,42 +378,42 @@ impl TxnPreparer {
     }
 
     /// The kind of znode that a create outside of a multi makes: the op code decides, and flag 4 is ignored (CL-25).
-    fn kind_outside_multi(&self, create: &Create<'_>) -> Result<(CreateFlags, CreateKind), ErrorCode> {
-        let mode = create.mode().ok_or(ErrorCode::BAD_ARGUMENTS)?;
-        self.check_ttl(create, mode)?;
+    fn mode_outside_multi(&self, create: &Create<'_>) -> Result<CreateMode, ErrorCode> {
+        let flags = create.mode().ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        self.check_ttl(create, flags)?;
         let kind = match create.op {
             OpCode::CREATE_CONTAINER => CreateKind::Container,
-            OpCode::CREATE_TTL if mode.ttl => CreateKind::Ttl(create.ttl_ms),
+            OpCode::CREATE_TTL if flags.ttl => CreateKind::Ttl(create.ttl_ms),
             // Apache logs a txn for this request and then crashes (client-protocol.md 5.4).
             OpCode::CREATE_TTL => return Err(ErrorCode::BAD_ARGUMENTS),
-            _ if mode.ephemeral => CreateKind::Ephemeral,
+            _ if flags.ephemeral => CreateKind::Ephemeral,
             _ => CreateKind::Persistent,
         };
-        Ok((mode, kind))
+        Ok(CreateMode { kind, is_sequential: flags.sequential })
     }
 
     /// The kind of znode that a create inside a multi makes: the flags decide, except for createContainer. A createTTL
     /// without a TTL is a normal create, as in Apache since 3.9.0.
-    fn kind_in_multi(&self, create: &Create<'_>) -> Result<(CreateFlags, CreateKind), ErrorCode> {
-        let mode = create.mode().ok_or(ErrorCode::BAD_ARGUMENTS)?;
-        if mode.ttl || create.op != OpCode::CREATE_TTL {
-            self.check_ttl(create, mode)?;
+    fn mode_in_multi(&self, create: &Create<'_>) -> Result<CreateMode, ErrorCode> {
+        let flags = create.mode().ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        if flags.ttl || create.op != OpCode::CREATE_TTL {
+            self.check_ttl(create, flags)?;
         }
         let kind = match create.op {
             OpCode::CREATE_CONTAINER => CreateKind::Container,
-            OpCode::CREATE_TTL if mode.ttl => CreateKind::Ttl(create.ttl_ms),
-            _ if mode.container => CreateKind::Container,
-            _ if mode.ephemeral => CreateKind::Ephemeral,
+            OpCode::CREATE_TTL if flags.ttl => CreateKind::Ttl(create.ttl_ms),
+            _ if flags.container => CreateKind::Container,
+            _ if flags.ephemeral => CreateKind::Ephemeral,
             _ => CreateKind::Persistent,
         };
-        Ok((mode, kind))
+        Ok(CreateMode { kind, is_sequential: flags.sequential })
     }
 
-    fn check_ttl(&self, create: &Create<'_>, mode: CreateFlags) -> Result<(), ErrorCode> {
-        if mode.ttl && !self.config.settings.extended_types {
+    fn check_ttl(&self, create: &Create<'_>, flags: CreateFlags) -> Result<(), ErrorCode> {
+        if flags.ttl && !self.config.settings.extended_types {
             return Err(ErrorCode::UNIMPLEMENTED);
         }
-        let fits = if mode.ttl { (1..=TTL_MAX_MS).contains(&create.ttl_ms) } else { create.ttl_ms < 0 };
+        let fits = if flags.ttl { (1..=TTL_MAX_MS).contains(&create.ttl_ms) } else { create.ttl_ms < 0 };
         if fits { Ok(()) } else { Err(ErrorCode::BAD_ARGUMENTS) }
     }
 
@@ -395,9 +422,10 @@ impl TxnPreparer {
         &mut self,
         context: &TxnContext<'_>,
         create: &Create<'_>,
-        (mode, kind): (CreateFlags, CreateKind),
+        mode: CreateMode,
         out: &mut BytesMut,
     ) -> Result<(), ErrorCode> {
+        let CreateMode { kind, is_sequential } = mode;
         if context.is_local && kind == CreateKind::Ephemeral {
             return Err(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION);
         }
@@ -410,11 +438,11 @@ impl TxnPreparer {
         let parent = self.outstanding.find(context.tree, parent_path);
         let number = parent.as_ref().map_or(0, FutureZnode::next_sequence);
         let path: Cow<'_, str> =
-            if mode.sequential { format!("{asked_path}{number:010}").into() } else { asked_path.into() };
+            if is_sequential { format!("{asked_path}{number:010}").into() } else { asked_path.into() };
         self.check_path(context, &path, PathAccess::Create)?;
         let parent = parent.ok_or(ErrorCode::NO_NODE)?;
         self.check_acl(context, &parent, Perms::CREATE)?;
-        if mode.sequential {
+        if is_sequential {
             self.check_sequence_number(parent_path, number);
         }
         path::validate(&path).map_err(|_| ErrorCode::BAD_ARGUMENTS)?;
@@ -436,25 +464,9 @@ impl TxnPreparer {
         CreateTxn { path: path.as_ref().into(), data: create.data, acl: acl_bytes, kind, parent_cversion }.encode(out);
         self.check_length(&path, out)?;
         self.change_parent(context, parent_path, &parent, 1);
-        let owner = match kind {
-            CreateKind::Persistent => ZnodeOwner::Nobody,
-            CreateKind::Ephemeral => ZnodeOwner::Session(context.header.session),
-            CreateKind::Container => ZnodeOwner::Container,
-            CreateKind::Ttl(ttl_ms) => ZnodeOwner::Ttl(ttl_ms),
-        };
-        let (zxid, time_ms) = (context.header.zxid.0, context.header.time_ms);
-        let stat = StoredStat {
-            czxid: zxid,
-            mzxid: zxid,
-            pzxid: zxid,
-            ctime: time_ms,
-            mtime: time_ms,
-            owner: owner.to_stored(),
-            ..StoredStat::default()
-        };
         let contents = self.contents(&path, create.data);
         let znode = FutureZnode {
-            stat,
+            stat: new_stat(&context.header, kind),
             uncounted_creates: 0,
             num_children: 0,
             data_length: length,
@@ -556,21 +568,26 @@ impl TxnPreparer {
     /// not applied yet.
     fn close(&mut self, context: &TxnContext<'_>, out: &mut BytesMut) {
         // The record names as many ephemerals as fit. Servers that apply it look for the others themselves.
-        let (mut named, mut room) =
-            (Vec::new(), self.config.settings.record_bytes_max().checked_sub(out.len() + RECORD_BYTES));
+        let mut named = Vec::new();
+        // `None` once a path did not fit.
+        let mut room = self.config.settings.record_bytes_max().checked_sub(out.len() + RECORD_BYTES);
         // A session can have a million ephemerals: their paths are not kept, and each parent is changed only once.
         let mut parents: BTreeMap<String, i32> = BTreeMap::new();
         self.outstanding.close_session(context.header.zxid, context.tree, context.header.session, |path| {
             self.config.metrics.pulse.count_step();
             room = room.and_then(|room| room.checked_sub(path.len() + 4));
-            named.extend(room.map(|_| path.to_owned()));
+            if room.is_some() {
+                named.push(path.to_owned());
+            }
             if let Some((parent, _)) = path::split(path) {
                 *parents.entry(parent.to_owned()).or_default() -= 1;
             }
         });
         if self.config.settings.close_session_txn {
             out.length(named.len());
-            named.iter().for_each(|path| out.ustring(path));
+            for path in &named {
+                out.ustring(path);
+            }
         }
         for (path, children) in parents {
             if let Some(parent) = self.outstanding.find(context.tree, &path) {
@@ -589,11 +606,11 @@ impl TxnPreparer {
             return Err(ErrorCode::NOT_EMPTY);
         }
         // The reaper chose the znode by the tree alone. A proposed txn may have replaced or changed it since.
-        let was_due = |was: ZnodeRef<'_>| {
-            let (was, will_be) = (was.stored_stat(), &znode.stat);
-            (was.czxid, was.mtime, was.owner) == (will_be.czxid, will_be.mtime, will_be.owner)
+        let is_unchanged = |chosen: ZnodeRef<'_>| {
+            let was = chosen.stored_stat();
+            was.czxid == znode.stat.czxid && was.mtime == znode.stat.mtime && was.owner == znode.stat.owner
         };
-        if !context.tree.find(path).is_some_and(was_due) {
+        if !context.tree.find(path).is_some_and(is_unchanged) {
             return Err(ErrorCode::BAD_VERSION);
         }
         if let ZnodeOwner::Session(_) = ZnodeOwner::from_stored(znode.stat.owner, context.tree.options().ttl_encoding) {
@@ -613,11 +630,17 @@ impl TxnPreparer {
         self.outstanding.change(context.header.zxid, context.tree, path, Some(znode), None);
     }
 
+    /// Records that a parent gains one child, or loses `-children` of them.
     fn change_parent(&mut self, context: &TxnContext<'_>, path: &str, parent: &FutureZnode, children: i32) {
         let mut after = parent.clone();
         after.num_children = after.num_children.saturating_add_signed(children);
-        match after.stat.cversion.checked_add((children > 0).into()) {
-            Some(cversion) => (after.stat.cversion, after.stat.pzxid) = (cversion, context.header.zxid.0),
+        // The stored cversion counts only creates.
+        let creates = i32::from(children > 0);
+        match after.stat.cversion.checked_add(creates) {
+            Some(cversion) => {
+                after.stat.cversion = cversion;
+                after.stat.pzxid = context.header.zxid.0;
+            }
             // The tree will keep its cversion and pzxid, and the digest must agree with it.
             None => after.uncounted_creates = after.uncounted_creates.wrapping_add(1),
         }
@@ -631,6 +654,26 @@ impl TxnPreparer {
     fn check_acl(&self, context: &TxnContext<'_>, znode: &FutureZnode, perms: Perms) -> Result<(), ErrorCode> {
         let acl = znode.acl.resolve(context.tree);
         if self.config.auth.allows_stored(acl, perms, context.identities) { Ok(()) } else { Err(ErrorCode::NO_AUTH) }
+    }
+}
+
+/// The Stat of a znode that the txn with this header creates.
+#[inline]
+fn new_stat(header: &TxnHeader, kind: CreateKind) -> StoredStat {
+    let owner = match kind {
+        CreateKind::Persistent => ZnodeOwner::Nobody,
+        CreateKind::Ephemeral => ZnodeOwner::Session(header.session),
+        CreateKind::Container => ZnodeOwner::Container,
+        CreateKind::Ttl(ttl_ms) => ZnodeOwner::Ttl(ttl_ms),
+    };
+    StoredStat {
+        czxid: header.zxid.0,
+        mzxid: header.zxid.0,
+        pzxid: header.zxid.0,
+        ctime: header.time_ms,
+        mtime: header.time_ms,
+        owner: owner.to_stored(),
+        ..StoredStat::default()
     }
 }
 

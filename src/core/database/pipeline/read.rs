@@ -9,7 +9,7 @@ mod watch_limits;
 
 use std::sync::Arc;
 
-use self::clickhouse::{Children, is_plain, put_system_znode};
+use self::clickhouse::{Children, is_plain};
 pub(super) use self::multi::{EncodedResults, IfLong, SLICE_BYTES};
 pub(super) use self::set_watches::restores_much;
 pub(super) use self::shared::{expected_response_bytes, unshared_response_bytes};
@@ -24,11 +24,13 @@ use crate::database::auth::{AuthConfig, Identity, PathAccess, redact};
 use crate::database::tree::ZnodeRef;
 use crate::database::watch::{WantedWatch, WatchTable, WatcherId};
 use crate::metrics::AdvancedSummary;
-use crate::time::{Instant, Millis};
+use crate::time::Instant;
 use crate::wire::ids::Zxid;
 use crate::wire::jute::JuteWrite;
 use crate::wire::path::STORED_OWNER;
-use crate::wire::proto::{ErrorCode, MultiHeader, OpCode, OpKind, Perms, ReplyHeader, Request, Stat, WatchableRead};
+use crate::wire::proto::{
+    ErrorCode, MultiHeader, OpCode, OpKind, Perms, ReplyHeader, Request, RequestHeader, Stat, WatchableRead,
+};
 
 /// The latency metric of these requests.
 const LATENCY: Option<AdvancedSummary> = Some(AdvancedSummary::readlatency);
@@ -39,102 +41,138 @@ pub(super) fn answer(
     connection: &Arc<ClientConnection>,
     state: &mut ConnectionState,
     request: &ReadRequest<'_>,
-    (now, tally): (Instant, &mut ReadTally<'_>),
+    now: Instant,
+    tally: &mut ReadTally<'_>,
     if_long: IfLong<'_>,
 ) -> bool {
     let op = request.header.op;
-    let took = now.since(request.received_at);
-    if took >= SLOW_REQUEST_TIME {
-        let client = (connection.address(), state.session());
-        connection.statistics().activity.note_slow_read(client, op, request.body, (now, took));
+    let statistics = connection.statistics();
+    let times = request.times(now);
+    if times.latency() >= SLOW_REQUEST_TIME {
+        statistics.activity.note_slow_read(connection.address(), state.session(), times, request.body);
     }
+    let reader = ReadContext { database, connection, identities: request.identities, sets_watches: true };
     if let Some(refusal) = request.refusal {
-        let (error, zxid) = match refusal {
-            RefusalReason::Throttled => (ErrorCode::THROTTLED_OP, database.last_zxid()),
-            RefusalReason::TooLong => (ErrorCode::BAD_ARGUMENTS, database.last_zxid()),
-            RefusalReason::NotAllowed(error) => (error, Zxid::ZERO),
-        };
-        if database.tracer().is_on() {
-            TracedRequest::of_read(database, (connection, state.session()), request, now).refused(request.body, error);
-        }
-        let header = ReplyHeader { xid: request.header.xid, zxid, error };
-        // The C client aborts if a multi has no results, whatever the header says. ClickHouse expects none after an error.
-        let has_results = op == OpCode::MULTI && refusal == RefusalReason::TooLong && !state.is_clickhouse;
-        state.push_reply(connection.statistics(), LATENCY, (op, request.received_at, now), header, |out| {
-            if has_results {
-                multi::put_result_header(op, Some(error), false, out);
-                MultiHeader::END.encode(out);
-            }
-        });
+        reader.reply_refused(state, request, now, refusal);
         return true;
     }
     let is_clickhouse_check = op == OpCode::CHECK && state.is_clickhouse;
     if op.kind() == OpKind::Refused && !is_clickhouse_check {
         // Clients may not use this op code (client-protocol.md 5.2).
         let header = ReplyHeader { xid: request.header.xid, zxid: Zxid(-1), error: ErrorCode::UNIMPLEMENTED };
-        state.push_reply(connection.statistics(), LATENCY, (op, request.received_at, now), header, |_| ());
+        state.push_reply(statistics, LATENCY, times, header, |_| ());
         state.close_unwoken();
         return true;
     }
-    let reader = ReadContext { database, connection, identities: request.identities, sets_watches: true };
-    let decoded = Request::decode(op, request.body);
-    if let Ok((_, Request::MultiRead(reads))) = &decoded {
-        let reader = ReadContext { sets_watches: false, ..reader };
-        let is_answered = multi::answer(&reader, state, (request, reads), now, if_long);
-        if is_answered {
-            connection.statistics().count_operation(op);
+    match &Request::decode(op, request.body) {
+        Ok((_, Request::MultiRead(reads))) => {
+            let reader = ReadContext { sets_watches: false, ..reader };
+            let is_answered = multi::answer(&reader, state, request, reads, now, if_long);
+            if is_answered {
+                statistics.count_operation(op);
+            }
+            is_answered
         }
-        return is_answered;
-    }
-    let count_operation = || connection.statistics().count_operation(op);
-    let Ok((_, decoded)) = &decoded else {
-        count_operation();
-        reply(database, connection, state, request, now, Err(ErrorCode::MARSHALLING));
-        return true;
-    };
-    if let Request::MultiReadOfWrites = decoded {
-        count_operation();
-        // Apache has already begun the list of results when it finds the error, so the end of the list follows.
-        let header = ReplyHeader { xid: request.header.xid, zxid: database.last_zxid(), error: ErrorCode::MARSHALLING };
-        let end = |out: &mut Vec<u8>| MultiHeader::END.encode(out);
-        state.push_reply(connection.statistics(), LATENCY, (op, request.received_at, now), header, end);
-        return true;
-    }
-    let is_deferred = match decoded {
-        _ if !matches!(if_long, IfLong::Defer) => false,
-        Request::SetWatches(_) => restores_much(database, state, request),
-        read => reader.long_list(read).is_some(),
-    };
-    if is_deferred {
-        return false;
-    }
-    if let Request::SetWatches(wanted) = decoded {
-        reader.set_watches(state, wanted, request.received_at, matches!(if_long, IfLong::Skip));
-    }
-    let answer = reader.answer(state, decoded);
-    if database.tracer().is_on() {
-        let result = answer.as_ref().map(|response| response.size().0).map_err(|error| *error);
-        TracedRequest::of_read(database, (connection, state.session()), request, now).read(decoded, result);
-    }
-    let path = decoded.read_path().filter(|_| answer.is_ok());
-    let counted_bytes = match answer {
-        Ok(response) if response.may_be_large() && reader.shares_responses() => {
-            count_operation();
-            reader.reply_shared(state, (request, decoded), now, response)
+        Ok((_, Request::MultiReadOfWrites)) => {
+            statistics.count_operation(op);
+            // Apache has already begun the list of results when it finds the error, so the end of the list follows.
+            let header =
+                ReplyHeader { xid: request.header.xid, zxid: database.last_zxid(), error: ErrorCode::MARSHALLING };
+            state.push_reply(statistics, LATENCY, times, header, |out| MultiHeader::END.encode(out));
+            true
         }
-        answer => {
-            let (counted_bytes, (bytes, latency)) = uncounted_reply(database, state, request, now, answer);
-            tally.add(op, latency, bytes);
-            counted_bytes
+        Ok((_, read)) => {
+            if matches!(if_long, IfLong::Defer) && reader.is_long(state, request, read) {
+                return false;
+            }
+            if let Request::SetWatches(wanted) = read {
+                reader.set_watches(state, wanted, request.received_at, &if_long);
+            }
+            reader.reply_to_single(state, request, read, now, tally);
+            true
         }
-    };
-    if let Some(path) = path {
-        database.namespaces().count_read(path, counted_bytes, &mut state.read);
+        Err(_) => {
+            statistics.count_operation(op);
+            reply(database, connection, state, request, now, Err(ErrorCode::MARSHALLING));
+            true
+        }
     }
-    true
 }
 
-/// Appends a reply.
+impl ReadContext<'_> {
+    /// Whether a read other than a multiRead needs more than a slice.
+    #[inline]
+    fn is_long(&self, state: &ConnectionState, request: &ReadRequest<'_>, read: &Request<'_>) -> bool {
+        match read {
+            Request::SetWatches(_) => restores_much(self.database, state, request),
+            _ => self.long_list(read).is_some(),
+        }
+    }
+
+    /// Appends the reply to a read other than a multiRead, and counts it. `read` is the decoded `request`.
+    #[inline]
+    fn reply_to_single(
+        &self,
+        state: &mut ConnectionState,
+        request: &ReadRequest<'_>,
+        read: &Request<'_>,
+        now: Instant,
+        tally: &mut ReadTally<'_>,
+    ) {
+        let database = self.database;
+        let answer = self.answer(state, read);
+        if database.tracer().is_on() {
+            let result = answer.as_ref().map(|response| response.size().bytes).map_err(|error| *error);
+            TracedRequest::of_read(database, self.connection, state.session(), request, now).read(read, result);
+        }
+        let counted_path = if answer.is_ok() { read.read_path() } else { None };
+        let content_bytes = match answer {
+            Ok(response) if response.may_be_large() && self.shares_responses() => {
+                self.connection.statistics().count_operation(request.header.op);
+                self.reply_shared(state, request, read, now, response)
+            }
+            answer => {
+                let size = uncounted_reply(database, state, request, now, answer);
+                tally.add(request.header.op, request.times(now).latency(), size.reply_bytes);
+                size.content_bytes
+            }
+        };
+        if let Some(path) = counted_path {
+            database.namespaces().count_read(path, content_bytes, &mut state.read);
+        }
+    }
+
+    /// Appends the reply to a request of any kind that was refused when it was received.
+    fn reply_refused(
+        &self,
+        state: &mut ConnectionState,
+        request: &ReadRequest<'_>,
+        now: Instant,
+        refusal: RefusalReason,
+    ) {
+        let database = self.database;
+        let RequestHeader { xid, op } = request.header;
+        let header = match refusal {
+            RefusalReason::Throttled => ReplyHeader { xid, zxid: database.last_zxid(), error: ErrorCode::THROTTLED_OP },
+            RefusalReason::TooLong => ReplyHeader { xid, zxid: database.last_zxid(), error: ErrorCode::BAD_ARGUMENTS },
+            RefusalReason::NotAllowed(error) => ReplyHeader { xid, zxid: Zxid::ZERO, error },
+        };
+        if database.tracer().is_on() {
+            let traced = TracedRequest::of_read(database, self.connection, state.session(), request, now);
+            traced.refused(request.body, header.error);
+        }
+        // The C client aborts if a multi has no results, whatever the header says. ClickHouse expects none after an error.
+        let has_results = op == OpCode::MULTI && refusal == RefusalReason::TooLong && !state.is_clickhouse;
+        state.push_reply(self.connection.statistics(), LATENCY, request.times(now), header, |out| {
+            if has_results {
+                multi::put_apache_error(header.error, out);
+                MultiHeader::END.encode(out);
+            }
+        });
+    }
+}
+
+/// Appends a reply, and adds it to the server's statistics.
 fn reply(
     database: &Database,
     connection: &ClientConnection,
@@ -143,11 +181,11 @@ fn reply(
     now: Instant,
     answer: Result<ReadResponse<'_>, ErrorCode>,
 ) {
-    let (_, (bytes, latency)) = uncounted_reply(database, state, request, now, answer);
-    connection.statistics().count_reply(bytes, LATENCY, latency);
+    let size = uncounted_reply(database, state, request, now, answer);
+    connection.statistics().count_reply(size.reply_bytes, LATENCY, request.times(now).latency());
 }
 
-/// The same without the server's statistics. Returns the bytes of data or names in it, and its size and latency.
+/// Appends a reply that the caller adds to the server's statistics.
 #[inline]
 fn uncounted_reply(
     database: &Database,
@@ -155,15 +193,50 @@ fn uncounted_reply(
     request: &ReadRequest<'_>,
     now: Instant,
     answer: Result<ReadResponse<'_>, ErrorCode>,
-) -> (usize, (usize, Millis)) {
+) -> ReplySize {
     let xid = if request.header.op == OpCode::PING { ReplyHeader::PING_XID } else { request.header.xid };
     let error = answer.as_ref().err().copied().unwrap_or(ErrorCode::OK);
     let header = ReplyHeader { xid, zxid: database.last_zxid(), error };
-    let mut counted_bytes = 0;
-    let sample = state.push_uncounted_reply((request.header.op, request.received_at, now), header, |out| {
-        counted_bytes = answer.map_or(0, |answer| answer.encode(out));
+    let mut content_bytes = 0;
+    let reply_bytes = state.push_uncounted_reply(request.times(now), header, |out| {
+        if let Ok(response) = answer {
+            content_bytes = response.encode(out);
+        }
     });
-    (counted_bytes, sample)
+    ReplySize { reply_bytes, content_bytes }
+}
+
+/// The size of a reply that was appended.
+struct ReplySize {
+    /// The whole reply, without its length field.
+    reply_bytes: usize,
+    /// The data or the names of children in it.
+    content_bytes: usize,
+}
+
+/// How much a response contains.
+#[derive(Clone, Copy, Default)]
+struct ContentSize {
+    /// Bytes of data or of names.
+    bytes: usize,
+    /// The number of names.
+    names: usize,
+}
+
+impl ContentSize {
+    /// The approximate size of the encoded result. Each name has a length field.
+    const fn encoded_bytes(self) -> usize {
+        self.bytes + 4 * self.names + multi::RESULT_BYTES
+    }
+}
+
+/// The result of one part of a multiRead.
+struct PartResult<'a> {
+    /// The op code under which it is sent.
+    op: OpCode,
+    result: Result<ReadResponse<'a>, ErrorCode>,
+    /// The bytes of data or names in it.
+    content_bytes: usize,
 }
 
 /// What follows the header of a reply to a read.
@@ -178,9 +251,9 @@ enum ReadResponse<'a> {
     Path(Option<String>),
     Int(i32),
     Paths(Vec<String>),
+    /// The response to a multiRead.
     Results {
-        /// Each with the bytes of data or names in it.
-        results: Vec<(OpCode, Result<ReadResponse<'a>, ErrorCode>, usize)>,
+        results: Vec<PartResult<'a>>,
         /// The approximate size of the encoded results.
         bytes: usize,
         /// Whether the client is ClickHouse.
@@ -196,15 +269,14 @@ enum ReadResponse<'a> {
 }
 
 impl ReadResponse<'_> {
-    /// Bytes of data or names, and how many names there are.
-    fn size(&self) -> (usize, usize) {
+    fn size(&self) -> ContentSize {
         match self {
-            Self::Data(znode) => (znode.data().map_or(0, <[u8]>::len), 0),
+            Self::Data(znode) => ContentSize { bytes: znode.data().map_or(0, <[u8]>::len), names: 0 },
             Self::Children(znode) | Self::ChildrenAndStat(znode) => {
-                (znode.child_name_bytes(), znode.num_children() as usize)
+                ContentSize { bytes: znode.child_name_bytes(), names: znode.num_children() as usize }
             }
             Self::List(children) => children.size(),
-            Self::Paths(paths) => (paths.iter().map(String::len).sum(), paths.len()),
+            Self::Paths(paths) => ContentSize { bytes: paths.iter().map(String::len).sum(), names: paths.len() },
             Self::Nothing
             | Self::Stat(_)
             | Self::Acl(..)
@@ -212,11 +284,11 @@ impl ReadResponse<'_> {
             | Self::Int(_)
             | Self::Results { .. }
             | Self::Identities(..)
-            | Self::SystemZnode { .. } => (0, 0),
+            | Self::SystemZnode { .. } => ContentSize::default(),
         }
     }
 
-    /// Returns how many bytes of data or of children's names it contains (NO-22).
+    /// Appends the response. Returns how many bytes of data or of children's names it contains (NO-22).
     fn encode(self, out: &mut Vec<u8>) -> usize {
         let mut counted_bytes = 0;
         match self {
@@ -243,12 +315,19 @@ impl ReadResponse<'_> {
                 }
             }
             Self::List(children) => counted_bytes = children.encode(out),
-            Self::SystemZnode { data, with_data } => put_system_znode(&data, with_data, out),
+            Self::SystemZnode { data, with_data } => {
+                if with_data {
+                    out.buffer(Some(&data));
+                }
+                Stat { data_length: data.len() as i32, ..Stat::default() }.encode(out);
+            }
             Self::Results { results, bytes, is_clickhouse } => {
                 out.reserve(bytes);
-                for (op, result, _) in results {
+                for PartResult { op, result, .. } in results {
                     multi::put_result_header(op, result.as_ref().err().copied(), is_clickhouse, out);
-                    counted_bytes += result.map_or(0, |answer| answer.encode(out));
+                    if let Ok(response) = result {
+                        counted_bytes += response.encode(out);
+                    }
                 }
                 MultiHeader::END.encode(out);
             }
@@ -285,7 +364,7 @@ impl<'a> ReadContext<'a> {
         };
         let znode = self.database.tree().find_long_list(path)?;
         let is_hidden = self.database.auth().hides(self.identities, path, PathAccess::Read);
-        (self.is_allowed(znode, Perms::READ) && !is_hidden).then_some(znode)
+        if self.is_allowed(znode, Perms::READ) && !is_hidden { Some(znode) } else { None }
     }
 
     fn answer(&self, state: &mut ConnectionState, request: &Request<'_>) -> Result<ReadResponse<'a>, ErrorCode> {
@@ -325,7 +404,7 @@ impl<'a> ReadContext<'a> {
             Request::AddWatch(path, mode) => {
                 self.check_path(state, path, PathAccess::Exists)?;
                 let is_absent = self.database.tree().find(path).is_none();
-                self.try_watch(state, true, WantedWatch::Lasting { mode: *mode, is_absent }, path)?;
+                self.watch(state, WantedWatch::Lasting { mode: *mode, is_absent }, path)?;
                 Ok(ReadResponse::Int(0))
             }
             Request::CheckWatches(path, kind) => {
@@ -362,7 +441,8 @@ impl<'a> ReadContext<'a> {
         if let Some(znode) = znode {
             self.check_read(znode)?;
         }
-        self.try_watch(state, watch, znode.map_or(WantedWatch::Creation, |_| WantedWatch::Data), path)?;
+        let kind = if znode.is_some() { WantedWatch::Data } else { WantedWatch::Creation };
+        self.try_watch(state, watch, kind, path)?;
         znode.map(ReadResponse::Stat).ok_or(ErrorCode::NO_NODE)
     }
 
@@ -383,11 +463,12 @@ impl<'a> ReadContext<'a> {
 
     #[inline(never)]
     fn check_rules(&self, state: &mut ConnectionState, path: &str, access: PathAccess) -> Result<(), ErrorCode> {
-        let (auth, version) = (self.database.auth(), self.database.auth_version);
-        if state.standing_version != version {
-            (state.standing, state.standing_version) = (auth.standing(state.identities()), version);
+        let auth = self.database.auth();
+        if state.applicable_rules_version != self.database.auth_version {
+            state.applicable_rules = auth.standing(state.identities());
+            state.applicable_rules_version = self.database.auth_version;
         }
-        let is_plain = auth.confinement.is_plainly_readable(state.standing, path);
+        let is_plain = auth.confinement.is_plainly_readable(state.applicable_rules, path);
         if is_plain { Ok(()) } else { auth.check_path(self.database.overload(), state.identities(), path, access) }
     }
 
@@ -403,12 +484,15 @@ impl<'a> ReadContext<'a> {
     fn acl(&self, state: &mut ConnectionState, path: &str) -> Result<ReadResponse<'a>, ErrorCode> {
         self.check_path(state, path.strip_prefix(STORED_OWNER).unwrap_or(path), PathAccess::Read)?;
         let tree = self.database.tree();
-        let with_stored_owner = || {
-            let znode = tree.find(path.strip_prefix(STORED_OWNER)?)?;
-            Some((znode, znode.owner().to_stored()))
+        let (znode, ephemeral_owner) = match tree.find(path) {
+            Some(znode) => (znode, znode.owner().visible()),
+            // With this prefix, the Stat also tells whether the znode is a container or has a TTL.
+            None => {
+                let path = path.strip_prefix(STORED_OWNER).ok_or(ErrorCode::NO_NODE)?;
+                let znode = tree.find(path).ok_or(ErrorCode::NO_NODE)?;
+                (znode, znode.owner().to_stored())
+            }
         };
-        let found = tree.find(path).map(|znode| (znode, znode.owner().visible()));
-        let (znode, ephemeral_owner) = found.or_else(with_stored_owner).ok_or(ErrorCode::NO_NODE)?;
         if !self.is_allowed(znode, Perms::READ | Perms::ADMIN) {
             return Err(ErrorCode::NO_AUTH);
         }
@@ -421,19 +505,23 @@ impl<'a> ReadContext<'a> {
     /// Returns the paths that begin with the prefix, which need not end at a slash (CL-44).
     fn ephemerals(&self, state: &ConnectionState, prefix: Option<&str>) -> Vec<String> {
         let mut paths = self.database.tree().ephemerals_of(state.session());
-        if let Some(prefix) = prefix.filter(|prefix| !matches_all_paths(prefix)) {
+        if let Some(prefix) = prefix
+            && !matches_all_paths(prefix)
+        {
             paths.retain(|path| path.starts_with(prefix));
         }
         paths
     }
 
+    /// Answers checkWatches or removeWatches. `act` returns whether the connection has such a watch.
     fn with_watcher(
         &self,
         state: &mut ConnectionState,
         path: Option<&str>,
         act: impl FnOnce(&mut WatchTable, &str, WatcherId) -> bool,
     ) -> Result<ReadResponse<'a>, ErrorCode> {
-        let (Some(path), Some(id)) = (path, state.watcher) else { return Err(ErrorCode::NO_WATCHER) };
+        let path = path.ok_or(ErrorCode::NO_WATCHER)?;
+        let id = state.watcher.ok_or(ErrorCode::NO_WATCHER)?;
         // setWatches restores a watch depending on its znode, so the result would tell whether that exists.
         self.check_path(state, path, PathAccess::Exists)?;
         let found = self.database.with_watches_mut(|watches| act(watches, path, id));

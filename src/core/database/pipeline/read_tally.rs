@@ -10,7 +10,15 @@ use crate::wire::proto::OpCode;
 #[derive(Debug)]
 pub(super) struct ReadTally<'a> {
     statistics: &'a ServerStatistics,
-    reads: Option<(OpCode, Millis, ReplySizes)>,
+    reads: Option<SimilarReads>,
+}
+
+/// Consecutive reads that the statistics do not have yet.
+#[derive(Debug)]
+struct SimilarReads {
+    op: OpCode,
+    latency: Millis,
+    sizes: ReplySizes,
 }
 
 impl<'a> ReadTally<'a> {
@@ -22,17 +30,17 @@ impl<'a> ReadTally<'a> {
     #[inline]
     pub(super) fn add(&mut self, op: OpCode, latency: Millis, bytes: usize) {
         match &mut self.reads {
-            Some((same_op, same_latency, sizes)) if (*same_op, *same_latency) == (op, latency) => sizes.add(bytes),
+            Some(reads) if reads.op == op && reads.latency == latency => reads.sizes.add(bytes),
             _ => {
                 self.flush();
-                self.reads = Some((op, latency, ReplySizes::one(bytes)));
+                self.reads = Some(SimilarReads { op, latency, sizes: ReplySizes::one(bytes) });
             }
         }
     }
 
     #[inline]
     fn flush(&mut self) {
-        if let Some((op, latency, sizes)) = self.reads.take() {
+        if let Some(SimilarReads { op, latency, sizes }) = self.reads.take() {
             self.statistics.count_operations(op, sizes.count);
             self.statistics.count_replies(sizes, Some(AdvancedSummary::readlatency), latency);
         }
@@ -54,11 +62,12 @@ mod tests {
     use crate::metrics::{Counter, Metrics};
 
     #[test]
-    fn the_statistics_have_each_read() {
+    fn every_read_is_counted_once_the_tally_is_dropped() {
         let metrics = Arc::new(Metrics::default());
         let statistics = ServerStatistics::new(Arc::clone(&metrics));
         let mut tally = ReadTally::new(&statistics);
-        let (get, exists) = (OpCode::GET_DATA, OpCode::EXISTS);
+        let get = OpCode::GET_DATA;
+        let exists = OpCode::EXISTS;
         for (op, latency, bytes) in
             [(get, 2, 50), (get, 2, 900), (get, 2, 10), (exists, 2, 84), (get, 7, 30), (get, 7, 40)]
         {

@@ -34,6 +34,7 @@ impl Reaper {
     /// When [`Reaper::next_removal`] is due, if the pace allows it.
     #[must_use]
     pub fn due(&self) -> Instant {
+        // Like all bulk work, it runs at most once in a millisecond.
         let earliest_run = self.ran_at.unwrap_or(Instant::ORIGIN) + Millis(1);
         if self.pass.is_some() { earliest_run } else { earliest_run.max(self.check_at) }
     }
@@ -48,6 +49,7 @@ impl Reaper {
     ) -> Option<Prepared> {
         if self.pass.is_none() && now.instant >= self.check_at {
             let interval = Millis(settings.container_check_ms.max(1));
+            // The limit is per minute, and a pass gets the share of its interval.
             let removals_left = settings.container_per_minute_max.saturating_mul(interval.0).div_ceil(60_000);
             self.check_at = now.instant + interval;
             self.pass = Some(Pass { after: None, removals_left });

@@ -12,7 +12,7 @@ use crate::wire::proto::ConnectRequest;
 pub struct SessionRequest {
     /// The session that the client had before; [`SessionId::NONE`] for a new one.
     pub session: SessionId,
-    /// That session's password.
+    /// The password of the earlier session.
     pub password: Vec<u8>,
     /// The timeout it asks for, ms.
     pub timeout_ms: i32,
@@ -29,12 +29,15 @@ pub fn receive_connect_request(
     frame: &[u8],
     admit: impl FnOnce(SessionId) -> bool,
 ) -> Option<SessionRequest> {
-    let decoded = ConnectRequest::decode(frame).ok().map(|(_, request)| request);
-    let admitted = decoded.filter(|request| admit(request.session));
-    let Some(request) = admitted.filter(|request| knows_what_client_has_seen(database, client, request)) else {
+    let Ok((_, request)) = ConnectRequest::decode(frame) else {
         state.cut();
         return None;
     };
+    let is_admitted = admit(request.session);
+    if !is_admitted || !knows_what_client_has_seen(database, client, &request) {
+        state.cut();
+        return None;
+    }
     state.connecting();
     Some(SessionRequest {
         session: request.session,
@@ -47,7 +50,8 @@ pub fn receive_connect_request(
 /// Whether this server has applied everything that the client has already seen. Otherwise the client would see older
 /// data than before.
 fn knows_what_client_has_seen(database: &Database, client: SocketAddr, request: &ConnectRequest<'_>) -> bool {
-    let (seen, last) = (request.last_zxid_seen, database.last_zxid());
+    let seen = request.last_zxid_seen;
+    let last = database.last_zxid();
     if seen > last {
         info!(
             %client, session = ?request.session, %seen, %last,

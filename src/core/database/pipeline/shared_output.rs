@@ -18,6 +18,7 @@ const EVENT_BUFFER_BYTES: usize = 16 << 10;
 struct SharedBuffer {
     bytes: RwLock<Vec<u8>>,
     capacity: usize,
+    /// The size of all buffers, to which this one adds its `capacity`.
     total: Arc<AtomicUsize>,
 }
 
@@ -42,7 +43,9 @@ impl SharedBytes {
 
     /// Fills `out` with the first bytes.
     pub(super) fn copy_to(&self, out: &mut [u8]) {
-        out.copy_from_slice(&self.buffer.bytes.read()[self.range.clone()][..out.len()]);
+        let buffer = self.buffer.bytes.read();
+        let bytes = &buffer[self.range.clone()];
+        out.copy_from_slice(&bytes[..out.len()]);
     }
 
     pub(super) fn is_in_buffer_of(&self, other: &Self) -> bool {
@@ -76,6 +79,7 @@ struct SharedRecord {
 pub(super) struct SharedOutput {
     total: Arc<AtomicUsize>,
     records: Mutex<HashMap<(Box<str>, OpCode), SharedRecord>>,
+    /// The buffer to which the last event was appended.
     events: Mutex<Weak<SharedBuffer>>,
 }
 
@@ -112,12 +116,15 @@ impl SharedOutput {
     /// Stores an event right after the last one, so that a connection needs only one range for a run of events.
     pub(super) fn add_event(&self, frame: &[u8]) -> SharedBytes {
         let mut last = self.events.lock();
-        let buffer = last.upgrade().filter(|buffer| buffer.bytes.read().len() + frame.len() <= buffer.capacity);
-        let buffer = buffer.unwrap_or_else(|| self.buffer(Vec::with_capacity(EVENT_BUFFER_BYTES.max(frame.len()))));
+        let buffer = match last.upgrade() {
+            Some(buffer) if buffer.bytes.read().len() + frame.len() <= buffer.capacity => buffer,
+            Some(_) | None => self.buffer(Vec::with_capacity(EVENT_BUFFER_BYTES.max(frame.len()))),
+        };
         *last = Arc::downgrade(&buffer);
         let mut bytes = buffer.bytes.write();
+        let start = bytes.len();
         bytes.extend_from_slice(frame);
-        let range = bytes.len() - frame.len()..bytes.len();
+        let range = start..bytes.len();
         drop(bytes);
         SharedBytes { buffer, range }
     }

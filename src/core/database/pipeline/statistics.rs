@@ -8,7 +8,7 @@ use super::unread_answers::UnreadResponses;
 use crate::database::auth::IntendedEnsemble;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter, Metrics};
 use crate::time::{Instant, Millis};
-use crate::wire::proto::{EventType, OpCode};
+use crate::wire::proto::{EventType, OpCode, ReplyHeader};
 
 /// The statistics of a server, over all connections (ops-surface.md 1.3).
 #[derive(Debug)]
@@ -20,8 +20,10 @@ pub struct ServerStatistics {
     /// The shortest and the longest latency since the last reset, ms.
     latency_min_ms: AtomicU64,
     latency_max_ms: AtomicU64,
-    /// Number and sum of the latencies before the last reset.
-    latency_before: (AtomicU64, AtomicU64),
+    /// The number of latencies that `metrics` had at the last reset. `srst` does not reset the metrics themselves.
+    latency_count_at_reset: AtomicU64,
+    /// The sum of the latencies that `metrics` had at the last reset, ms.
+    latency_sum_at_reset: AtomicU64,
     /// Size of the last, smallest and largest reply, bytes; -1 before the first.
     response_last: AtomicI64,
     response_min: AtomicI64,
@@ -57,6 +59,26 @@ pub struct Latency {
     pub max_ms: u64,
 }
 
+/// What the statistics need to know of a request that is being answered.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RequestTimes {
+    pub(super) op: OpCode,
+    pub(super) received_at: Instant,
+    pub(super) answered_at: Instant,
+}
+
+impl RequestTimes {
+    /// For a login, whose latency is not measured.
+    pub(super) const fn unmeasured(op: OpCode) -> Self {
+        Self { op, received_at: Instant::ORIGIN, answered_at: Instant::ORIGIN }
+    }
+
+    #[inline]
+    pub(super) const fn latency(self) -> Millis {
+        self.answered_at.since(self.received_at)
+    }
+}
+
 /// The sizes of one or more replies, bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReplySizes {
@@ -73,9 +95,11 @@ impl ReplySizes {
     }
 
     pub(super) fn add(&mut self, bytes: usize) {
-        let last = bytes as i64;
-        let (min, max) = (self.min.min(last), self.max.max(last));
-        *self = Self { count: self.count + 1, sum: self.sum + bytes as u64, last, min, max };
+        self.count += 1;
+        self.sum += bytes as u64;
+        self.last = bytes as i64;
+        self.min = self.min.min(self.last);
+        self.max = self.max.max(self.last);
     }
 }
 
@@ -95,7 +119,8 @@ impl ServerStatistics {
             metrics,
             latency_min_ms: AtomicU64::new(u64::MAX),
             latency_max_ms: AtomicU64::new(0),
-            latency_before: (AtomicU64::new(0), AtomicU64::new(0)),
+            latency_count_at_reset: AtomicU64::new(0),
+            latency_sum_at_reset: AtomicU64::new(0),
             response_last: AtomicI64::new(-1),
             response_min: AtomicI64::new(-1),
             response_max: AtomicI64::new(-1),
@@ -122,7 +147,7 @@ impl ServerStatistics {
         self.count_replies(ReplySizes::one(bytes), kind, latency);
     }
 
-    /// The same for several replies.
+    /// Counts several replies with the same latency, as [`Self::count_reply`] does for one.
     #[inline]
     pub(super) fn count_replies(&self, sizes: ReplySizes, kind: Option<AdvancedSummary>, latency: Millis) {
         let ReplySizes { count, sum, last, min, max } = sizes;
@@ -132,6 +157,7 @@ impl ServerStatistics {
         self.packets_sent.fetch_add(count, Relaxed);
         self.metrics.count(Counter::response_bytes, sum);
         self.response_last.store(last, Relaxed);
+        // The extremes rarely change, and a load is much cheaper than an atomic update.
         if max > self.response_max.load(Relaxed) {
             self.response_max.fetch_max(max, Relaxed);
         }
@@ -192,8 +218,8 @@ impl ServerStatistics {
         self.metrics.count(counter, 1);
     }
 
-    /// Counts an event: the number of watches, and the number of clients that got it in a frame of `frame_bytes` bytes.
-    pub fn count_event(&self, event: EventType, watches: usize, (told, frame_bytes): (usize, usize)) {
+    /// Counts an event that has triggered this many `watches`. [`Self::count_event_frames`] counts what is sent.
+    pub fn count_event(&self, event: EventType, watches: usize) {
         let kind = match event {
             EventType::Created => BasicSummary::node_created_watch_count,
             EventType::Deleted => BasicSummary::node_deleted_watch_count,
@@ -201,14 +227,14 @@ impl ServerStatistics {
             EventType::ChildrenChanged => BasicSummary::node_children_watch_count,
         };
         self.metrics.sample(kind, watches as u64);
-        self.count_event_frames(told, frame_bytes);
     }
 
-    /// Counts a frame that is sent to `told` clients. The length field before the frame does not count as bytes of
-    /// events.
-    pub fn count_event_frames(&self, told: usize, frame_bytes: usize) {
-        self.packets_sent.fetch_add(told as u64, Relaxed);
-        self.metrics.count(Counter::watch_bytes, (told * frame_bytes.saturating_sub(4)) as u64);
+    /// Counts the frame of an event that is sent to this many `clients`.
+    pub fn count_event_frames(&self, clients: usize, frame_bytes: usize) {
+        // The length field before the frame does not count as bytes of events.
+        let event_bytes = frame_bytes.saturating_sub(4);
+        self.packets_sent.fetch_add(clients as u64, Relaxed);
+        self.metrics.count(Counter::watch_bytes, (clients * event_bytes) as u64);
     }
 
     /// Counts a sent frame that is not a reply to a request.
@@ -232,23 +258,24 @@ impl ServerStatistics {
     #[must_use]
     pub fn latency(&self) -> Latency {
         let (count, sum) = self.latencies();
-        let before = (self.latency_before.0.load(Relaxed), self.latency_before.1.load(Relaxed));
         // The metrics may have been reset meanwhile.
-        match (count.saturating_sub(before.0), sum.saturating_sub(before.1)) {
-            (0, _) => Latency { min_ms: 0, mean_ms: 0.0, max_ms: 0 },
-            (count, sum) => Latency {
-                min_ms: self.latency_min_ms.load(Relaxed),
-                mean_ms: sum as f64 / count as f64,
-                max_ms: self.latency_max_ms.load(Relaxed),
-            },
+        let count = count.saturating_sub(self.latency_count_at_reset.load(Relaxed));
+        let sum = sum.saturating_sub(self.latency_sum_at_reset.load(Relaxed));
+        if count == 0 {
+            return Latency { min_ms: 0, mean_ms: 0.0, max_ms: 0 };
+        }
+        Latency {
+            min_ms: self.latency_min_ms.load(Relaxed),
+            mean_ms: sum as f64 / count as f64,
+            max_ms: self.latency_max_ms.load(Relaxed),
         }
     }
 
     /// Number and sum (ms) of the latencies since the last reset of the metrics.
     #[must_use]
     pub fn latencies(&self) -> (u64, u64) {
-        let [reads, updates] =
-            [AdvancedSummary::readlatency, AdvancedSummary::updatelatency].map(|kind| self.metrics.advanced(kind));
+        let reads = self.metrics.advanced(AdvancedSummary::readlatency);
+        let updates = self.metrics.advanced(AdvancedSummary::updatelatency);
         (reads.count() + updates.count(), reads.sum() + updates.sum())
     }
 
@@ -265,8 +292,8 @@ impl ServerStatistics {
         self.latency_min_ms.store(u64::MAX, Relaxed);
         self.latency_max_ms.store(0, Relaxed);
         let (count, sum) = self.latencies();
-        self.latency_before.0.store(count, Relaxed);
-        self.latency_before.1.store(sum, Relaxed);
+        self.latency_count_at_reset.store(count, Relaxed);
+        self.latency_sum_at_reset.store(sum, Relaxed);
         for size in [&self.response_last, &self.response_min, &self.response_max] {
             size.store(-1, Relaxed);
         }
@@ -331,11 +358,11 @@ pub struct ConnectionStatistics {
     pub last_response_at: Instant,
     /// How long the last request took, ms.
     pub last_latency_ms: u32,
-    /// The shortest, ms.
+    /// The shortest latency of a request, ms.
     pub min_latency_ms: u32,
-    /// The longest, ms.
+    /// The longest latency of a request, ms.
     pub max_latency_ms: u32,
-    /// The sum over all requests, ms.
+    /// The sum of the latencies of all requests, ms.
     pub sum_latency_ms: u64,
     /// Answered requests.
     pub count: u64,
@@ -343,12 +370,13 @@ pub struct ConnectionStatistics {
 
 impl ConnectionStatistics {
     /// Counts an answered request.
-    pub(super) fn count_reply(&mut self, op: OpCode, xid: i32, zxid: i64, now: Instant, latency: Millis) {
+    pub(super) fn count_reply(&mut self, times: RequestTimes, header: ReplyHeader) {
+        let latency = times.latency();
         self.sent += 1;
-        self.last_op = Some(op);
-        self.last_cxid = xid;
-        self.last_zxid = zxid;
-        self.last_response_at = now;
+        self.last_op = Some(times.op);
+        self.last_cxid = header.xid;
+        self.last_zxid = header.zxid.0;
+        self.last_response_at = times.answered_at;
         let millis = u32::try_from(latency.0).unwrap_or(u32::MAX);
         self.last_latency_ms = millis;
         self.min_latency_ms = if self.count == 0 { millis } else { self.min_latency_ms.min(millis) };

@@ -111,7 +111,9 @@ impl Tracer {
     }
 
     fn record(&self, event: &TraceEvent<'_>) {
-        self.sinks.read().iter().for_each(|sink| sink.record(event));
+        for sink in self.sinks.read().iter() {
+            sink.record(event);
+        }
     }
 
     /// Reports a watch event that is sent to a client.
@@ -119,7 +121,8 @@ impl Tracer {
     pub(super) fn notification(
         &self,
         auth: &AuthConfig,
-        (connection, state): (&ClientConnection, &ConnectionState),
+        connection: &ClientConnection,
+        state: &ConnectionState,
         event: EventType,
         path: &str,
     ) {
@@ -145,8 +148,18 @@ impl Drop for RunningTrace {
 
 impl<'a> TraceEvent<'a> {
     const fn new(kind: TraceKind, session: SessionId, client: Option<TracedClient<'a>>) -> Self {
-        let (within, result, bytes, latency) = (None, None, None, None);
-        Self { kind, session, client, operation: "", within, path: "", watch: false, result, bytes, latency }
+        Self {
+            kind,
+            session,
+            client,
+            operation: "",
+            within: None,
+            path: "",
+            watch: false,
+            result: None,
+            bytes: None,
+            latency: None,
+        }
     }
 }
 
@@ -163,17 +176,18 @@ impl<'a> TracedRequest<'a> {
     #[cold]
     pub(super) fn of_read(
         database: &'a Database,
-        (connection, session): (&ClientConnection, SessionId),
+        connection: &ClientConnection,
+        session: SessionId,
         request: &ReadRequest<'a>,
         now: Instant,
     ) -> Self {
         let client =
             TracedClient { address: connection.address(), identities: request.identities, auth: database.auth() };
-        Self::new(database, request.header.op, (session, client), now.since(request.received_at))
+        Self::new(database, request.header.op, session, client, now.since(request.received_at))
     }
 
-    fn new(database: &'a Database, op: OpCode, (session, client): (SessionId, TracedClient<'a>), took: Millis) -> Self {
-        let within = [OpCode::MULTI, OpCode::MULTI_READ].contains(&op).then(|| name_of(op));
+    fn new(database: &'a Database, op: OpCode, session: SessionId, client: TracedClient<'a>, took: Millis) -> Self {
+        let within = if matches!(op, OpCode::MULTI | OpCode::MULTI_READ) { Some(name_of(op)) } else { None };
         let event = TraceEvent::new(TraceKind::Read, session, Some(client));
         Self { tracer: database.tracer(), op, common: TraceEvent { within, latency: Some(took), ..event } }
     }
@@ -187,32 +201,42 @@ impl<'a> TracedRequest<'a> {
     /// Reports a read, or one part of a multiRead. `result` has the bytes of data or names in the response.
     #[cold]
     pub(super) fn read(&self, read: &Request<'_>, result: Result<usize, ErrorCode>) {
-        let (op, has_bytes, watch) = match read {
-            Request::Exists(read) => (OpCode::EXISTS, false, read.watch),
-            Request::GetData(read) => (OpCode::GET_DATA, true, read.watch),
-            Request::GetChildren(read) => (OpCode::GET_CHILDREN, true, read.watch),
-            Request::GetChildren2(read) => (OpCode::GET_CHILDREN2, true, read.watch),
-            Request::List(list) => (list.op, true, list.watch),
-            Request::ListRecursive(_) => (OpCode::LIST_RECURSIVE, true, false),
-            Request::AddWatch(..) | Request::SetWatches(_) => (self.op, false, true),
-            _ => (self.op, false, false),
+        let op = match read {
+            Request::Exists(_) => OpCode::EXISTS,
+            Request::GetData(_) => OpCode::GET_DATA,
+            Request::GetChildren(_) => OpCode::GET_CHILDREN,
+            Request::GetChildren2(_) => OpCode::GET_CHILDREN2,
+            Request::List(list) => list.op,
+            Request::ListRecursive(_) => OpCode::LIST_RECURSIVE,
+            _ => self.op,
         };
-        let (bytes, result) = (result.ok().filter(|_| has_bytes), Some(result_name(result.err().unwrap_or_default())));
+        let watch = match read {
+            Request::Exists(read)
+            | Request::GetData(read)
+            | Request::GetChildren(read)
+            | Request::GetChildren2(read) => read.watch,
+            Request::List(list) => list.watch,
+            Request::AddWatch(..) | Request::SetWatches(_) => true,
+            _ => false,
+        };
+        let bytes = match read {
+            Request::GetData(_)
+            | Request::GetChildren(_)
+            | Request::GetChildren2(_)
+            | Request::List(_)
+            | Request::ListRecursive(_) => result.ok(),
+            _ => None,
+        };
+        let result = Some(result_name(result.err().unwrap_or_default()));
         let event = TraceEvent { operation: name_of(op), watch, result, bytes, ..self.common };
         let report = |path: &str| self.tracer.record(&TraceEvent { path, ..event });
-        match read {
-            Request::GetAcl(path) | Request::GetAllChildrenNumber(path) | Request::AddWatch(path, _) => report(path),
-            Request::Sync(path)
-            | Request::GetEphemerals(path)
-            | Request::CheckWatches(path, _)
-            | Request::RemoveWatches(path, _) => path.as_deref().into_iter().for_each(report),
-            Request::ListRecursive(list) => report(&list.path),
-            Request::Check(check) => check.path.as_deref().into_iter().for_each(report),
-            Request::SetWatches(all) => {
-                let lists = [&all.data, &all.exist, &all.child, &all.persistent, &all.persistent_recursive];
-                lists.into_iter().flatten().for_each(|path| report(path));
+        if let Request::SetWatches(all) = read {
+            let lists = [&all.data, &all.exist, &all.child, &all.persistent, &all.persistent_recursive];
+            for path in lists.into_iter().flatten() {
+                report(path);
             }
-            read => read.read_path().into_iter().for_each(report),
+        } else if let Some(path) = traced_path(read) {
+            report(path);
         }
     }
 
@@ -230,12 +254,18 @@ impl<'a> TracedRequest<'a> {
             Request::Reconfig(_) => {
                 return self.write(self.op, Some(crate::wire::path::CONFIG), result_name(error), None);
             }
-            Request::MultiRead(reads) => return reads.iter().for_each(|read| self.read(read, result)),
+            Request::MultiRead(reads) => {
+                for read in &reads {
+                    self.read(read, result);
+                }
+                return;
+            }
             read => return self.read(&read, result),
         };
-        let records: Vec<_> = match txn.filter(|_| error == ErrorCode::OK) {
-            Some(Txn::Multi(records)) => records.iter().map(|(_, record)| record).collect(),
-            txn => txn.into_iter().collect(),
+        let records: Vec<_> = match txn {
+            Some(Txn::Multi(records)) if error == ErrorCode::OK => records.iter().map(|(_, record)| record).collect(),
+            Some(txn) if error == ErrorCode::OK => vec![txn],
+            Some(_) | None => Vec::new(),
         };
         self.writes(&parts, &records, error);
     }
@@ -246,7 +276,8 @@ impl<'a> TracedRequest<'a> {
             Txn::Error(error) if *error != ErrorCode::OK => Some((at, *error)),
             _ => None,
         });
-        let mut records = records.iter().filter(|_| failure.is_none());
+        let applied = if failure.is_none() { records } else { &[] };
+        let mut records = applied.iter();
         for (at, part) in parts.iter().enumerate() {
             let result = match failure {
                 Some((failed, error)) if failed == at => result_name(error),
@@ -264,8 +295,13 @@ impl<'a> TracedRequest<'a> {
             };
             let mut record = records.next();
             // The records of a removeRecursive are its deletes, and then a check.
-            while let Some(Txn::Delete(path)) = record.filter(|_| op == OpCode::REMOVE_RECURSIVE) {
-                self.write(op, Some(&**path).filter(|path| Some(*path) != part.path()), result, None);
+            while op == OpCode::REMOVE_RECURSIVE
+                && let Some(Txn::Delete(path)) = record
+            {
+                // The top of the subtree is reported below, as the path of the part.
+                if Some(&**path) != part.path() {
+                    self.write(op, Some(path), result, None);
+                }
                 record = records.next();
             }
             let path = if let Some(Txn::Create(create)) = record { Some(&*create.path) } else { part.path() };
@@ -275,8 +311,15 @@ impl<'a> TracedRequest<'a> {
 
     fn write(&self, op: OpCode, path: Option<&str>, result: &'static str, bytes: Option<usize>) {
         let Some(path) = path else { return };
-        let (kind, operation, result) = (TraceKind::Write, name_of(op), Some(result));
-        self.tracer.record(&TraceEvent { kind, operation, path, result, bytes, ..self.common });
+        let operation = name_of(op);
+        self.tracer.record(&TraceEvent {
+            kind: TraceKind::Write,
+            operation,
+            path,
+            result: Some(result),
+            bytes,
+            ..self.common
+        });
     }
 }
 
@@ -285,13 +328,14 @@ impl<'a> TracedRequest<'a> {
 pub(super) fn trace_write(
     database: &Database,
     request: &WriteRequest,
-    (txn, error): (Option<&Txn<'_>>, ErrorCode),
+    txn: Option<&Txn<'_>>,
+    error: ErrorCode,
     now: Instant,
 ) {
     let client =
         TracedClient { address: request.connection.address(), identities: &request.identities, auth: database.auth() };
     let took = now.since(request.received_at);
-    TracedRequest::new(database, request.op, (request.session, client), took).answered(&request.body, txn, error);
+    TracedRequest::new(database, request.op, request.session, client, took).answered(&request.body, txn, error);
 }
 
 /// Reports the znodes that the server deletes by itself in a txn that is about to be applied: the ephemerals of a session
@@ -311,6 +355,20 @@ pub(super) fn trace_deletions(database: &Database, entry: &LogEntry<'_>) {
             database.tracer().record(&TraceEvent { operation: name_of(entry.header.op), path, ..event });
         }
         _ => {}
+    }
+}
+
+/// The path of a read that has one.
+fn traced_path<'a>(read: &'a Request<'_>) -> Option<&'a str> {
+    match read {
+        Request::GetAcl(path) | Request::GetAllChildrenNumber(path) | Request::AddWatch(path, _) => Some(path),
+        Request::Sync(path)
+        | Request::GetEphemerals(path)
+        | Request::CheckWatches(path, _)
+        | Request::RemoveWatches(path, _) => path.as_deref(),
+        Request::ListRecursive(list) => Some(&list.path),
+        Request::Check(check) => check.path.as_deref(),
+        read => read.read_path(),
     }
 }
 

@@ -36,11 +36,30 @@ pub struct UnreadResponses {
     holders: Mutex<HashMap<ConnectionId, Holder>>,
 }
 
+/// A connection whose unread bytes are counted.
 struct Holder {
     connection: Arc<ClientConnection>,
     memory: UnsentMemory,
     /// The number of checks since the client has last read anything.
     idle_checks: u32,
+}
+
+/// The order in which connections are closed: the greatest goes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ClosingRank {
+    is_stalled: bool,
+    bytes: usize,
+    id: ConnectionId,
+}
+
+impl Holder {
+    const fn is_stalled(&self) -> bool {
+        self.idle_checks > STALLED_CHECKS
+    }
+
+    fn rank(&self) -> ClosingRank {
+        ClosingRank { is_stalled: self.is_stalled(), bytes: self.memory.bytes(), id: self.connection.id }
+    }
 }
 
 impl UnsentMemory {
@@ -98,7 +117,8 @@ impl UnreadResponses {
     /// of the room for events too, so that slow readers cannot keep it waiting.
     pub fn find_room(&self, bytes: usize, is_overdue: bool) -> bool {
         let total = self.total();
-        let max = self.response_bytes_max() + if is_overdue { self.max.load(Relaxed) / 8 } else { 0 };
+        let overdraft = if is_overdue { self.max.load(Relaxed) / 8 } else { 0 };
+        let max = self.response_bytes_max() + overdraft;
         let has_room = total == 0 || bytes < UNREAD_COUNTED_BYTES_MIN || total.saturating_add(bytes) <= max;
         if !has_room {
             self.is_wanted.store(true, Relaxed);
@@ -111,11 +131,15 @@ impl UnreadResponses {
     pub fn close_stalled(&self, wake: &mut Vec<Waker>) {
         self.shared.forget_sent_records();
         let is_wanted = self.is_wanted.swap(false, Relaxed);
-        let is_closed = |_: &ConnectionId, holder: &mut Holder| {
+        let mut stalled = Vec::new();
+        let mut holders = self.holders.lock();
+        for holder in holders.values_mut() {
             holder.idle_checks = holder.idle_checks.saturating_add(1);
-            is_wanted && holder.idle_checks > STALLED_CHECKS
-        };
-        let stalled: Vec<_> = self.holders.lock().extract_if(is_closed).map(|(_, holder)| holder).collect();
+        }
+        if is_wanted {
+            stalled = holders.extract_if(|_, holder| holder.is_stalled()).map(|(_, holder)| holder).collect();
+        }
+        drop(holders);
         for Holder { connection, memory, .. } in &stalled {
             self.own.fetch_sub(memory.own, Relaxed);
             wake.extend(connection.lock().cut());
@@ -153,6 +177,8 @@ impl UnreadResponses {
         }
     }
 
+    /// Replaces the count of a connection with what `memory` makes of the known one. `has_read` says whether its client has taken
+    /// output since the last call.
     fn count(
         &self,
         connection: &Arc<ClientConnection>,
@@ -180,16 +206,20 @@ impl UnreadResponses {
     /// If the limit is exceeded, closes connections until an eighth of it is free: first those of stalled clients, and then
     /// those with the most unread bytes.
     fn close_largest(&self, wake: &mut Vec<Waker>) {
-        let (max, total) = (self.max.load(Relaxed), self.total());
+        let max = self.max.load(Relaxed);
+        let total = self.total();
         if total <= max {
             return;
         }
-        let rank = |holder: &Holder| (holder.idle_checks > STALLED_CHECKS, holder.memory.bytes(), holder.connection.id);
         let mut ranked: Vec<_> =
-            self.holders.lock().values().map(|holder| (rank(holder), Arc::clone(&holder.connection))).collect();
+            self.holders.lock().values().map(|holder| (holder.rank(), Arc::clone(&holder.connection))).collect();
         ranked.sort_unstable_by_key(|(rank, _)| Reverse(*rank));
         let mut connections = 0;
-        for ((_, bytes, id), connection) in ranked.iter().take_while(|_| self.total() > max - max / 8) {
+        let target = max - max / 8;
+        for (ClosingRank { bytes, id, .. }, connection) in &ranked {
+            if self.total() <= target {
+                break;
+            }
             debug!(client = %connection.address(), bytes, "closing a connection with many unread bytes");
             wake.extend(connection.lock().cut());
             self.forget(*id);
@@ -229,7 +259,9 @@ mod tests {
 
     #[test]
     fn a_client_that_reads_nothing_is_closed_only_when_another_waits() {
-        let (unread, [slow, stalled], mut wake) = (UnreadResponses::default(), [1, 2].map(connection), Vec::new());
+        let unread = UnreadResponses::default();
+        let [slow, stalled] = [1, 2].map(connection);
+        let mut wake = Vec::new();
         unread.limit(400_000);
         unread.set(&stalled, own(100_000), false, &mut wake);
         let mut second = |left: usize| {
@@ -245,7 +277,9 @@ mod tests {
 
     #[test]
     fn connections_with_the_most_unread_bytes_are_closed_above_the_limit() {
-        let (unread, connections, mut wake) = (UnreadResponses::default(), [1, 2, 3, 4].map(connection), Vec::new());
+        let unread = UnreadResponses::default();
+        let connections = [1, 2, 3, 4].map(connection);
+        let mut wake = Vec::new();
         unread.limit(100 * UNREAD_COUNTED_BYTES_MIN);
         let closed = || connections.each_ref().map(|connection| connection.lock().phase() == ConnectionPhase::Closing);
         for (connection, share) in connections.iter().zip([20, 40, 30, 10]) {

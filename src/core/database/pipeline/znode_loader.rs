@@ -23,7 +23,7 @@ pub trait ZnodeLoader: Debug + Send {
 /// Makes a loader for each snapshot.
 pub type NewZnodeLoader = fn() -> Box<dyn ZnodeLoader>;
 
-/// Does all work in the calls.
+/// A loader that does all work on the caller's thread.
 #[derive(Debug)]
 pub struct SameThreadLoader;
 
@@ -50,11 +50,15 @@ impl ZnodeLoader for SameThreadLoader {
 /// # Errors
 /// Why a znode does not fit into any tree.
 pub fn parse_znodes(options: TreeOptions, records: &[u8]) -> Result<ParsedZnodes, String> {
-    /// So many are enough for a usual batch; a record with much data must not reserve room for more.
+    /// Enough znodes for a usual batch; a record with much data must not reserve room for more.
     const CAPACITY_MAX: usize = 4096;
-    let mut znodes = ParsedZnodes::new(options, (records.len() / RECORD_BYTES as usize).min(CAPACITY_MAX));
+    let capacity = (records.len() / RECORD_BYTES as usize).min(CAPACITY_MAX);
+    let mut znodes = ParsedZnodes::new(options, capacity);
     let parsed = each_znode(records, |path, data, acl_key, stat| {
         znodes.push(path, data, acl_key, stat).map_err(|error| error.to_string())
     });
-    parsed.map(|()| znodes).map_err(|(_, fault)| fault.to_string())
+    match parsed {
+        Ok(()) => Ok(znodes),
+        Err((_, fault)) => Err(fault.to_string()),
+    }
 }

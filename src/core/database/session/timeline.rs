@@ -14,30 +14,33 @@ use crate::wire::txn::{LogEntry, Txn};
 
 /// A client hears nothing for up to two thirds of its session timeout, and then has one timeout and a tick to reconnect.
 const MISSED_TIMEOUTS: u64 = 2;
-/// The txns that are applied within this time share a mark.
-const MARK_SPAN: Millis = Millis(1000);
-/// On a busy server, they cover more than an hour.
-const MARKS_MAX: usize = 4096;
+/// The txns that are applied within this time form one interval.
+const INTERVAL_LENGTH: Millis = Millis(1000);
+/// How many intervals are kept. Even on a busy server, they cover more than an hour.
+const INTERVALS_MAX: usize = 4096;
 
 /// When the recent txns were applied, and with which txns the sessions began.
 #[derive(Debug, Default)]
 pub struct TxnTimeline {
-    marks: VecDeque<TimeMark>,
-    /// Whether the time since the last mark is unknown, or sessions may have outlived their timeouts in it.
+    /// Oldest first.
+    intervals: VecDeque<TxnInterval>,
+    /// Whether the time since the last interval is unknown, or sessions may have outlived their timeouts in it.
     is_interrupted: bool,
-    /// Sessions that came with a snapshot are missing.
+    /// The createSession txn of each session. Sessions that came with a snapshot are missing.
     session_starts: BTreeMap<SessionId, Zxid>,
 }
 
+/// Consecutive txns that were applied at about the same time.
 #[derive(Debug)]
-struct TimeMark {
+struct TxnInterval {
     /// The last txn so far.
     last: Zxid,
-    /// The times of the first and the last txn. They can be compared with those of the mark before, unless `is_first`.
+    /// When the first txn was applied.
     from: Instant,
+    /// When the last txn was applied.
     until: Instant,
-    /// Whether it is the first after an interruption.
-    is_first: bool,
+    /// Whether the time between the previous interval and this one does not count.
+    follows_interruption: bool,
 }
 
 impl TxnTimeline {
@@ -45,25 +48,32 @@ impl TxnTimeline {
     #[inline]
     pub fn note_session(&mut self, entry: &LogEntry<'_>) {
         match entry.txn {
-            Txn::CreateSession(_) => drop(self.session_starts.entry(entry.header.session).or_insert(entry.header.zxid)),
-            Txn::CloseSession(_) => drop(self.session_starts.remove(&entry.header.session)),
+            Txn::CreateSession(_) => {
+                self.session_starts.entry(entry.header.session).or_insert(entry.header.zxid);
+            }
+            Txn::CloseSession(_) => {
+                self.session_starts.remove(&entry.header.session);
+            }
             _ => {}
         }
     }
 
     /// The txns up to `last` are applied at this time.
     pub fn note_time(&mut self, last: Zxid, now: Instant) {
-        let is_first = std::mem::take(&mut self.is_interrupted) || self.marks.is_empty();
-        if !is_first
-            && let Some(mark) = self.marks.back_mut()
-            && now.since(mark.from) < MARK_SPAN
+        let follows_interruption = self.is_interrupted || self.intervals.is_empty();
+        self.is_interrupted = false;
+        if !follows_interruption
+            && let Some(current) = self.intervals.back_mut()
+            && now.since(current.from) < INTERVAL_LENGTH
         {
-            mark.last = last;
-            mark.until = mark.until.max(now);
+            current.last = last;
+            current.until = current.until.max(now);
             return;
         }
-        self.marks.drain(..self.marks.len().saturating_sub(MARKS_MAX - 1));
-        self.marks.push_back(TimeMark { last, from: now, until: now, is_first });
+        if self.intervals.len() == INTERVALS_MAX {
+            self.intervals.pop_front();
+        }
+        self.intervals.push_back(TxnInterval { last, from: now, until: now, follows_interruption });
     }
 
     /// The server begins to serve, or goes on after a pause, with the txns up to `last`. Sessions may have outlived their timeouts
@@ -78,33 +88,32 @@ impl TxnTimeline {
         self.is_interrupted = true;
     }
 
-    /// The txn after which a client with this timeout can have missed changes. `seen` is the zxid that it names, and `local_start`
-    /// the start of a local session.
+    /// The txn that created a session, if that is known.
     #[must_use]
-    pub fn missed_since(
-        &self,
-        seen: Zxid,
-        (session, local_start): (SessionId, Option<Zxid>),
-        timeout: Millis,
-        now: Instant,
-    ) -> Zxid {
-        let gap = MISSED_TIMEOUTS * timeout;
-        let start = local_start.or_else(|| self.session_starts.get(&session).copied());
-        let too_old = self.last_before(now, gap);
-        seen.max(start.max(too_old).unwrap_or_default())
+    pub fn session_start(&self, session: SessionId) -> Option<Zxid> {
+        self.session_starts.get(&session).copied()
     }
 
-    /// The last txn that is more than `gap` old; `None` if the marks do not reach back that far. Timeouts begin again after
+    /// The txn after which a client with this timeout can have missed changes. `seen` is the zxid that it names. Its session began
+    /// after `session_start`, which is zero if that is unknown.
+    #[must_use]
+    pub fn missed_since(&self, seen: Zxid, session_start: Zxid, timeout: Millis, now: Instant) -> Zxid {
+        let longest_absence = MISSED_TIMEOUTS * timeout;
+        let before_absence = self.last_before(now, longest_absence).unwrap_or_default();
+        seen.max(session_start).max(before_absence)
+    }
+
+    /// The last txn that is more than `gap` old; `None` if the intervals do not reach back that far. Timeouts begin again after
     /// each interruption, and so does the gap.
     fn last_before(&self, now: Instant, gap: Millis) -> Option<Zxid> {
-        let mut end = (!self.is_interrupted).then_some(now);
-        for mark in self.marks.iter().rev() {
-            if end.get_or_insert(mark.until).since(mark.until) > gap {
-                return Some(mark.last);
+        // The end of the uninterrupted time that is being searched. `None`: it ends with the next interval that is looked at.
+        let mut uninterrupted_until = if self.is_interrupted { None } else { Some(now) };
+        for interval in self.intervals.iter().rev() {
+            let end = uninterrupted_until.unwrap_or(interval.until);
+            if end.since(interval.until) > gap {
+                return Some(interval.last);
             }
-            if mark.is_first {
-                end = None;
-            }
+            uninterrupted_until = if interval.follows_interruption { None } else { Some(end) };
         }
         None
     }
@@ -117,9 +126,9 @@ mod tests {
     #[test]
     fn the_watch_replay_window_excludes_elections_and_downtime() {
         let mut timeline = TxnTimeline::default();
-        (1..=60).for_each(|second| {
-            timeline.note_time(Zxid::new(1, second), Instant::from_millis(1000 * u64::from(second)))
-        });
+        for second in 1..=60 {
+            timeline.note_time(Zxid::new(1, second), Instant::from_millis(1000 * u64::from(second)));
+        }
         assert_eq!(timeline.last_before(Instant::from_millis(65_000), Millis(10_000)), Some(Zxid::new(1, 54)));
         timeline.interrupt();
         assert_eq!(timeline.last_before(Instant::from_millis(499_000), Millis(10_000)), Some(Zxid::new(1, 49)));

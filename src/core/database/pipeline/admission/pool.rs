@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::write_window::WriteWindow;
 use crate::time::{Instant, Millis};
 
-/// Serves connections in the order of their arrival.
+/// A limited amount, of which connections get shares in the order of their arrival.
 #[derive(Clone, Debug)]
 pub(crate) struct Pool(Arc<Mutex<PoolUse>>);
 
@@ -17,11 +17,18 @@ pub(crate) struct Pool(Arc<Mutex<PoolUse>>);
 struct PoolUse {
     size: usize,
     used: usize,
-    /// By place: the amount that a connection waits for, and its task.
-    queue: BTreeMap<u64, (usize, Waker)>,
+    /// The connections that wait, by their place. Places are numbered in the order of arrival.
+    queue: BTreeMap<u64, Waiter>,
     last_place: u64,
     /// Adapts `size`, in the pool of writes in flight.
     window: Option<WriteWindow>,
+}
+
+/// A connection in the queue of a pool.
+#[derive(Debug)]
+struct Waiter {
+    amount: usize,
+    waker: Waker,
 }
 
 /// A part of a pool, or a place in its queue. Dropping it gives either up.
@@ -36,23 +43,27 @@ pub(crate) struct PoolShare {
 /// What a share may take beyond the size of its pool.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Overdraft {
+    /// Nothing: the share waits until it fits.
     Refused,
     /// Its amount, unless the pool is overdrawn already.
     Single,
+    /// Its amount, whatever the others have taken.
     Allowed,
 }
 
 impl PoolUse {
+    /// An unused pool has room for any amount, so that nobody waits forever after the pool has shrunk.
     const fn fits(&self, amount: usize) -> bool {
         self.used == 0 || self.used + amount <= self.size
     }
 
+    /// Grants the shares at the front of the queue that fit now.
     fn grant(&mut self) {
-        while self.queue.first_key_value().is_some_and(|(_, (amount, _))| self.fits(*amount))
-            && let Some((_, (amount, waker))) = self.queue.pop_first()
+        while self.queue.first_key_value().is_some_and(|(_, first)| self.fits(first.amount))
+            && let Some((_, first)) = self.queue.pop_first()
         {
-            self.used += amount;
-            waker.wake();
+            self.used += first.amount;
+            first.waker.wake();
         }
     }
 }
@@ -78,24 +89,26 @@ impl Pool {
         }
         state.last_place += 1;
         let place = state.last_place;
-        state.queue.insert(place, (amount, waker.clone()));
+        state.queue.insert(place, Waiter { amount, waker: waker.clone() });
         PoolShare { pool: self.clone(), amount, place: Some(place) }
     }
 
     /// Tells the window how long a flush takes whatever its size.
     pub(crate) fn set_flush_latency(&self, latency: Millis) {
-        self.0.lock().window.iter_mut().for_each(|window| window.flush_latency = latency);
+        if let Some(window) = &mut self.0.lock().window {
+            window.flush_latency = latency;
+        }
     }
 
     /// Checks the pool, of which all connections together hold or wait for `shared_out`.
     pub(super) fn check_invariants(&self, shared_out: usize) {
         let state = self.0.lock();
         // Only a `PoolShare` changes these amounts, and dropping it gives its own back. So nothing leaks.
-        let queued: usize = state.queue.values().map(|(amount, _)| amount).sum();
+        let queued: usize = state.queue.values().map(|waiter| waiter.amount).sum();
         assert_eq!(state.used + queued, shared_out, "[pool] the shares of the connections do not add up");
         // Whatever makes room calls `grant`, so no connection waits needlessly.
-        if let Some((_, (amount, _))) = state.queue.first_key_value() {
-            assert!(!state.fits(*amount), "[pool] a connection waits although there is room");
+        if let Some((_, first)) = state.queue.first_key_value() {
+            assert!(!state.fits(first.amount), "[pool] a connection waits although there is room");
         }
     }
 
@@ -110,14 +123,24 @@ impl PoolShare {
         Arc::ptr_eq(&self.pool.0, &pool.0)
     }
 
+    /// Whether the share is granted. If it still waits and `overdraft` permits, it leaves the queue and is granted now.
     pub(crate) fn is_granted(&mut self, overdraft: Overdraft) -> bool {
         let Some(place) = self.place else { return true };
         let mut state = self.pool.0.lock();
-        let overdraws = overdraft == Overdraft::Allowed || overdraft == Overdraft::Single && state.used <= state.size;
-        if overdraws && state.queue.remove(&place).is_some() {
+        if state.queue.contains_key(&place) {
+            let may_overdraw = match overdraft {
+                Overdraft::Refused => false,
+                Overdraft::Single => state.used <= state.size,
+                Overdraft::Allowed => true,
+            };
+            if !may_overdraw {
+                return false;
+            }
+            state.queue.remove(&place);
             state.used += self.amount;
         }
-        self.place.take_if(|place| !state.queue.contains_key(place)).is_some()
+        self.place = None;
+        true
     }
 
     /// Whether other connections wait for the pool.
@@ -130,23 +153,26 @@ impl PoolShare {
         let mut state = self.pool.0.lock();
         let has_room = state.used + more + self.amount <= state.size;
         if has_room {
-            (state.used, self.amount) = (state.used + more, self.amount + more);
+            state.used += more;
+            self.amount += more;
         }
         has_room
     }
 
     /// Returns what a granted share has beyond `amount`.
     pub(crate) fn shrink_to(&mut self, amount: usize) {
-        let (mut state, returned) = (self.pool.0.lock(), self.amount.saturating_sub(amount));
-        (state.used, self.amount) = (state.used - returned, self.amount - returned);
+        let returned = self.amount.saturating_sub(amount);
+        let mut state = self.pool.0.lock();
+        state.used -= returned;
+        self.amount -= returned;
         state.grant();
     }
 
-    /// The writes of this share, which were passed on at `began_at`, are answered.
+    /// Ends a turn whose writes went to the event loop at `began_at` and are answered now. Their latency resizes the window.
     pub(crate) fn answered(self, began_at: Instant, now: Instant) {
         let PoolUse { size, used, window, .. } = &mut *self.pool.0.lock();
         if let Some(window) = window {
-            *size = window.next_size((*size, *used), self.amount, now.since(began_at), now);
+            *size = window.next_size(*size, *used, self.amount, now.since(began_at), now);
         }
     }
 }
@@ -154,7 +180,12 @@ impl PoolShare {
 impl Drop for PoolShare {
     fn drop(&mut self) {
         let mut state = self.pool.0.lock();
-        if self.place.and_then(|place| state.queue.remove(&place)).is_none() {
+        // The pool may have granted the share since the connection last looked.
+        let was_waiting = match self.place {
+            Some(place) => state.queue.remove(&place).is_some(),
+            None => false,
+        };
+        if !was_waiting {
             state.used -= self.amount;
         }
         state.grant();

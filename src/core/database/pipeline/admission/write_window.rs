@@ -18,8 +18,9 @@ const PAUSE: Millis = Millis(1000);
 pub(super) struct WriteWindow {
     bytes_min: usize,
     bytes_max: usize,
+    /// The shortest latency of a write since the last pause, which is taken for the round trip.
     fastest: Millis,
-    last_response_at: Instant,
+    last_response_at: Option<Instant>,
     /// The time that a flush of this server's log takes whatever its size. It stands for the other members' too.
     pub(super) flush_latency: Millis,
 }
@@ -30,32 +31,34 @@ impl WriteWindow {
             bytes_min,
             bytes_max: bytes_max.max(bytes_min),
             fastest: Millis::MAX,
-            last_response_at: Instant::ORIGIN,
+            last_response_at: None,
             flush_latency: Millis::ZERO,
         }
     }
 
-    /// The size of the window after writes of `bytes` were answered in `took`.
-    pub(super) fn next_size(
-        &mut self,
-        (size, used): (usize, usize),
-        bytes: usize,
-        took: Millis,
-        now: Instant,
-    ) -> usize {
-        let was_paused = now > std::mem::replace(&mut self.last_response_at, now) + PAUSE;
+    /// The size of the window after writes of `bytes` were answered in `took`. Until now it had `size`, of which `used` is in flight.
+    pub(super) fn next_size(&mut self, size: usize, used: usize, bytes: usize, took: Millis, now: Instant) -> usize {
+        let was_paused = self.last_response_at.is_none_or(|last| now > last + PAUSE);
+        self.last_response_at = Some(now);
         self.fastest = if was_paused { took } else { took.min(self.fastest) };
-        let flush = self.flush_latency;
-        let transfer = (TRANSFER_FLUSHES * flush).min(TRANSFER_MAX).max(flush / 2);
-        let tolerance = (flush + transfer).max(QUEUEING_MAX);
-        if took > self.fastest.max(flush) + tolerance {
+        if took > self.latency_max() {
             size.saturating_sub(bytes / 2).max(self.bytes_min)
         } else if used > size / 2 {
             // Each round takes a flush or two, so a slow disk must need few of them.
-            (size + if flush > QUEUEING_MAX { bytes } else { bytes / 2 }).min(self.bytes_max)
+            let growth = if self.flush_latency > QUEUEING_MAX { bytes } else { bytes / 2 };
+            (size + growth).min(self.bytes_max)
         } else {
             size
         }
+    }
+
+    /// A write that takes longer than this has waited in a queue that a smaller window would shorten.
+    fn latency_max(&self) -> Millis {
+        let flush = self.flush_latency;
+        let round_trip = self.fastest.max(flush);
+        let transfer = (TRANSFER_FLUSHES * flush).min(TRANSFER_MAX).max(flush / 2);
+        let tolerance = (flush + transfer).max(QUEUEING_MAX);
+        round_trip + tolerance
     }
 }
 
@@ -67,27 +70,19 @@ mod tests {
     fn settled(round_trip_ms: usize, bytes_per_ms: usize) -> usize {
         let mut window = WriteWindow::new(1280 << 10, 64 << 20);
         (0..1000).fold(window.bytes_min, |size, _| {
-            window.next_size(
-                (size, size),
-                512 << 10,
-                Millis(round_trip_ms.max(size / bytes_per_ms) as u64),
-                Instant::ORIGIN,
-            )
+            let took = Millis(round_trip_ms.max(size / bytes_per_ms) as u64);
+            window.next_size(size, size, 512 << 10, took, Instant::ORIGIN)
         })
     }
 
-    /// The same for a disk with this latency. A write waits for the running flush and for its own.
+    /// The window after many writes to a disk with this latency. A write waits for the running flush and for its own.
     fn settled_on_disk(flush_ms: usize, bytes_per_ms: usize) -> usize {
         let mut window =
             WriteWindow { flush_latency: Millis(flush_ms as u64), ..WriteWindow::new(1280 << 10, 64 << 20) };
-        window.next_size((0, 0), 0, Millis(flush_ms as u64), Instant::ORIGIN);
+        window.next_size(0, 0, 0, Millis(flush_ms as u64), Instant::ORIGIN);
         (0..1000).fold(window.bytes_min, |size, _| {
-            window.next_size(
-                (size, size),
-                128 << 10,
-                Millis((2 * flush_ms + size / bytes_per_ms) as u64),
-                Instant::ORIGIN,
-            )
+            let took = Millis((2 * flush_ms + size / bytes_per_ms) as u64);
+            window.next_size(size, size, 128 << 10, took, Instant::ORIGIN)
         })
     }
 
@@ -99,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_covers_a_round_trip_ms_and_little_more() {
+    fn the_window_covers_a_round_trip_and_little_more() {
         assert!((10_000_000..12_000_000).contains(&settled(100, 100_000)), "{}", settled(100, 100_000));
         assert!(settled(1, 100_000) < 3_000_000, "{}", settled(1, 100_000));
         assert_eq!(settled(1000, 1 << 20), 64 << 20, "memory is the limit");

@@ -3,10 +3,11 @@
 
 use super::{ClientConnection, ConnectionState};
 use crate::database::auth::sasl::LoginContext;
-use crate::database::auth::{Identities, Identity, IntendedEnsemble, KEY};
+use crate::database::auth::{ClientStanding, Identities, Identity, IntendedEnsemble, KEY};
 use crate::database::pipeline::early_refusal::log_too_large;
+use crate::database::pipeline::statistics::RequestTimes;
 use crate::database::pipeline::{Database, login_failed};
-use crate::time::{Instant, WallTime};
+use crate::time::WallTime;
 use crate::wire::ids::Zxid;
 use crate::wire::jute::JuteWrite;
 use crate::wire::proto::{Auth, ErrorCode, OpCode, ReplyHeader, RequestHeader};
@@ -28,7 +29,9 @@ impl ConnectionState {
         if database.auth().is_locked_out(&all) {
             return false;
         }
-        (self.identities, (self.standing, self.standing_version)) = (all, Default::default());
+        self.identities = all;
+        self.applicable_rules = ClientStanding::Unknown;
+        self.applicable_rules_version = 0;
         true
     }
 }
@@ -42,53 +45,50 @@ pub(super) fn authenticate(
     body: &[u8],
     wall: WallTime,
 ) {
-    let (xid, op) = (header.xid, header.op);
-    if op == OpCode::SASL {
-        match crate::wire::jute::buffer(body) {
-            Ok((_, Some(token))) => answer_sasl(database, connection, state, xid, token, wall),
-            Ok((_, None)) | Err(_) => drop(state.cut()),
+    if header.op == OpCode::SASL {
+        if let Ok((_, Some(token))) = crate::wire::jute::buffer(body) {
+            answer_sasl(database, connection, state, header.xid, token, wall);
+        } else {
+            state.cut();
         }
-        return;
-    }
-    let Ok((_, auth)) = Auth::decode(body) else {
+    } else if let Ok((_, auth)) = Auth::decode(body) {
+        answer_auth(database, connection, state, header, &auth);
+    } else {
         state.cut();
-        return;
+    }
+}
+
+fn answer_auth(
+    database: &Database,
+    connection: &ClientConnection,
+    state: &mut ConnectionState,
+    header: RequestHeader,
+    auth: &Auth<'_>,
+) {
+    let reply = |state: &mut ConnectionState, error| {
+        let times = RequestTimes::unmeasured(header.op);
+        state.push_reply(&connection.statistics, None, times, connection_reply(header.xid, error), |_| ());
     };
-    if let Some(meant) = database.auth().intended_ensemble(&auth) {
+    // Such a request proves no identity. It only makes sure that the client has reached the right ensemble.
+    if let Some(meant) = database.auth().intended_ensemble(auth) {
         connection.statistics.count_ensemble_check(meant);
         if meant == IntendedEnsemble::Another {
             state.cut();
         } else {
-            state.push_reply(
-                &connection.statistics,
-                None,
-                (op, Instant::ORIGIN, Instant::ORIGIN),
-                connection_reply(xid, ErrorCode::OK),
-                |_| (),
-            );
+            reply(state, ErrorCode::OK);
         }
         return;
     }
     let proven = match auth.scheme.as_deref() {
-        Some(KEY) => database.auth().authenticate_by_key(&auth, database.tree()),
-        _ => database.auth().authenticate(&auth, connection.ip, &state.identities),
+        Some(KEY) => database.auth().authenticate_by_key(auth, database.tree()),
+        _ => database.auth().authenticate(auth, connection.ip, &state.identities),
     };
-    if proven.is_some_and(|new| state.prove(database, new)) {
-        state.push_reply(
-            &connection.statistics,
-            None,
-            (op, Instant::ORIGIN, Instant::ORIGIN),
-            connection_reply(xid, ErrorCode::OK),
-            |_| (),
-        );
+    if let Some(new) = proven
+        && state.prove(database, new)
+    {
+        reply(state, ErrorCode::OK);
     } else {
-        state.push_reply(
-            &connection.statistics,
-            None,
-            (op, Instant::ORIGIN, Instant::ORIGIN),
-            connection_reply(xid, ErrorCode::AUTH_FAILED),
-            |_| (),
-        );
+        reply(state, ErrorCode::AUTH_FAILED);
         login_failed(connection.address(), auth.scheme.as_deref().unwrap_or_default(), "the credentials are not valid");
         state.close();
     }
@@ -103,16 +103,17 @@ fn answer_sasl(
     wall: WallTime,
 ) {
     // A connection has one login, so its number serves as the number of the login.
-    let moment = LoginContext { wall, number: connection.id.0 };
+    let context = LoginContext { wall, number: connection.id.0 };
     let exchange = state.queue.get_or_insert_default().sasl.get_or_insert_default();
-    let answer = database.auth().answer_sasl(exchange, token, moment);
+    let answer = database.auth().answer_sasl(exchange, token, context);
     if let Some(reason) = answer.failure {
         login_failed(connection.address(), "sasl", &reason.with_advice());
     }
-    let fits = state.prove(database, answer.identities);
-    let error = if fits { answer.error } else { ErrorCode::AUTH_FAILED };
-    let (moment, reply) = ((OpCode::SASL, Instant::ORIGIN, Instant::ORIGIN), connection_reply(xid, error));
-    state.push_reply(&connection.statistics, None, moment, reply, |out| out.buffer(answer.token.as_deref()));
+    let is_accepted = state.prove(database, answer.identities);
+    let error = if is_accepted { answer.error } else { ErrorCode::AUTH_FAILED };
+    let times = RequestTimes::unmeasured(OpCode::SASL);
+    let reply = connection_reply(xid, error);
+    state.push_reply(&connection.statistics, None, times, reply, |out| out.buffer(answer.token.as_deref()));
     if error != ErrorCode::OK {
         state.close();
     }

@@ -24,8 +24,8 @@ pub(super) enum ClaimState {
 impl ConnectionState {
     /// Withholds everything that is added to the output from now on.
     pub fn hold(&mut self) {
-        let pieces = self.all_in_pieces();
-        pieces.before_hold = pieces.bytes;
+        let chunks = self.all_in_chunks();
+        chunks.before_hold = chunks.bytes;
         self.phase = ConnectionPhase::Held { closes: false };
     }
 
@@ -88,7 +88,7 @@ impl ClientConnection {
 
     /// No write from an earlier connection of the session can take effect any more, so the requests may be handled.
     pub(in crate::database::pipeline) fn claim_is_committed(&self) -> Option<Waker> {
-        // Under the lock, so that a turn either sees the change or is woken.
+        // Under the lock, so that the intake either sees the change or is woken.
         let mut state = self.lock();
         if self.awaits_claim() {
             self.claim.store(ClaimState::Settled as u8, Relaxed);
@@ -102,6 +102,7 @@ impl ClientConnection {
         let ConnectionPhase::Held { closes } = state.phase else { return };
         state.phase = if closes { ConnectionPhase::Closing } else { ConnectionPhase::Open };
         let _reads = answer_waiting(database, self, &mut state, now, None);
+        // The hold may have created the queue, and a connection that only reads should be small again.
         state.queue.take_if(|queue| queue.is_unused());
         self.has_more_output(state, wake);
     }

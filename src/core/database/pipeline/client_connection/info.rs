@@ -38,7 +38,7 @@ impl ClientConnection {
             address: self.address(),
             secure: state.secure,
             established_at: self.established_at,
-            session: (state.session != SessionId::NONE).then_some(state.session),
+            session: if state.session == SessionId::NONE { None } else { Some(state.session) },
             timeout: state.timeout,
             queued: state.waiting(),
             watcher: state.watcher,

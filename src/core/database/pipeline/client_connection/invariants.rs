@@ -63,7 +63,7 @@ impl ClientConnection {
             assert!(!has_write, "[connection] {id:?} has a write in flight behind an unanswered read");
         }
 
-        queue.pieces.check_invariants();
+        queue.chunks.check_invariants();
     }
 
     /// Calls `visit` with each share of a pool that the connection's writes in flight hold.
@@ -72,8 +72,8 @@ impl ClientConnection {
         let Some(queue) = &state.queue else { return };
         for request in &queue.waiting {
             let QueuedRequest::Write { permit: Some(permit), .. } = request else { continue };
-            if let Some((turn, _)) = &permit.turn {
-                visit(turn);
+            if let Some(turn) = &permit.turn {
+                visit(&turn.share);
             }
             if let Some(slot) = &permit.slot {
                 visit(slot);

@@ -22,7 +22,10 @@ impl LongRead {
         now: Instant,
     ) -> bool {
         let Some(read) = state.deferred_read() else { return true };
-        let (header, body, identities) = (read.header, read.body.clone(), Arc::clone(&read.identities));
+        // The read stays in the queue of `state`, which the slice needs mutably.
+        let header = read.header;
+        let body = read.body.clone();
+        let identities = Arc::clone(&read.identities);
         let request = ReadRequest { header, body: &body, identities: &identities, received_at: now, refusal: None };
         let is_done = self.0.encode_slice(database, connection, state, &request);
         if is_done {
@@ -43,7 +46,7 @@ impl LongRead {
 }
 
 impl ConnectionState {
-    /// Only a deferred read stays at the front of the queue, unless the connection is held.
+    /// The read that was deferred because it is long. No other stays at the front of the queue, unless the connection is held.
     #[inline]
     fn deferred_read(&self) -> Option<&WaitingRead> {
         match self.queue.as_ref()?.waiting.front() {
@@ -59,14 +62,17 @@ impl ConnectionState {
         self.deferred_read().is_some()
     }
 
-    /// Whether that read restores persistent watches.
+    /// Whether the deferred read restores persistent watches.
     pub(crate) fn has_catch_up(&self) -> bool {
         self.deferred_read().is_some_and(|read| read.header.op == OpCode::SET_WATCHES2)
     }
 
-    /// The approximate memory that its response needs, bytes.
+    /// The approximate memory that the response to the deferred read needs, bytes.
     pub(crate) fn long_read_bytes(&self, database: &Database, unread: &UnreadResponses) -> usize {
-        let bytes = |read: &WaitingRead| unshared_response_bytes(database, unread, read.header.op, &read.body);
-        if self.has_catch_up() { SLICE_BYTES / 2 } else { self.deferred_read().map_or(0, bytes) }
+        match self.deferred_read() {
+            None => 0,
+            Some(read) if read.header.op == OpCode::SET_WATCHES2 => SLICE_BYTES / 2,
+            Some(read) => unshared_response_bytes(database, unread, read.header.op, &read.body),
+        }
     }
 }

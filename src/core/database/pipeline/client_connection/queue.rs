@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 
-use super::pieces::OutputPieces;
+use super::chunks::OutputChunks;
 use crate::database::auth::Identities;
 use crate::database::auth::sasl::LoginExchange;
 use crate::database::pipeline::admission::PoolShare;
@@ -23,10 +23,18 @@ const SAMPLED_READS: usize = 8;
 /// What a write holds until it is answered, or its connection closes.
 #[derive(Debug, Default)]
 pub(in crate::database::pipeline) struct WritePermit {
-    /// A part of the write window, and when that began.
-    pub(in crate::database::pipeline) turn: Option<(PoolShare, Instant)>,
+    /// The turn of the writes that were received together. The last of them holds it.
+    pub(in crate::database::pipeline) turn: Option<WriteTurn>,
     /// A place among the outstanding requests.
     pub(in crate::database::pipeline) slot: Option<PoolShare>,
+}
+
+/// A part of the write window that writes in flight occupy.
+#[derive(Debug)]
+pub(in crate::database::pipeline) struct WriteTurn {
+    pub(in crate::database::pipeline) share: PoolShare,
+    /// When the writes went to the event loop.
+    pub(in crate::database::pipeline) began_at: Instant,
 }
 
 /// Requests that are not answered yet, in order.
@@ -37,14 +45,15 @@ pub(super) struct RequestQueue {
     pub(super) waiting_bytes: usize,
     /// The approximate size of the responses to the waiting reads. They are answered together, after the write before them.
     pub(super) expected_bytes: usize,
-    /// The number of reads that have waited, and the size of the largest write, since the queue was empty.
+    /// The number of reads that have waited since the queue was last empty.
     reads: usize,
+    /// The size of the largest write since the queue was last empty, bytes.
     largest_write: usize,
     /// Audit records of the writes that the event loop is handling. They are logged even if the client disconnects. Empty
     /// without an audit log.
     pub(super) audit_records: VecDeque<AuditRecord>,
     /// Output that comes before the connection's buffer.
-    pub(super) pieces: OutputPieces,
+    pub(super) chunks: OutputChunks,
     /// The SASL exchange. It is kept here so that connections without one stay small.
     pub(super) sasl: Option<Box<LoginExchange>>,
 }
@@ -70,16 +79,19 @@ pub(super) struct WaitingRead {
     pub(super) _size: LargeRequest,
 }
 
-/// While this value exists, the request counts towards the bytes of large requests in flight (TH-07). `None` if the
-/// request is not large.
-#[derive(Debug, Default)]
-pub(super) struct LargeRequest(pub(super) Option<(Arc<ServerStatistics>, i64)>);
+/// Counts a request towards the bytes of large requests in flight (TH-07). `None` if the request is not large.
+pub(super) type LargeRequest = Option<LargeRequestGuard>;
 
-impl Drop for LargeRequest {
+/// Subtracts `bytes` from the bytes of large requests in flight when it is dropped.
+#[derive(Debug)]
+pub(super) struct LargeRequestGuard {
+    pub(super) statistics: Arc<ServerStatistics>,
+    pub(super) bytes: i64,
+}
+
+impl Drop for LargeRequestGuard {
     fn drop(&mut self) {
-        if let Some((statistics, bytes)) = &self.0 {
-            statistics.large_request_bytes.fetch_sub(*bytes, Relaxed);
-        }
+        self.statistics.large_request_bytes.fetch_sub(self.bytes, Relaxed);
     }
 }
 
@@ -87,7 +99,8 @@ impl RequestQueue {
     #[inline]
     pub(super) fn push_write(&mut self, bytes: usize, size: LargeRequest) {
         if self.waiting.is_empty() {
-            (self.reads, self.largest_write) = (0, 0);
+            self.reads = 0;
+            self.largest_write = 0;
         }
         self.largest_write = self.largest_write.max(bytes);
         self.waiting_bytes += bytes;
@@ -101,13 +114,15 @@ impl RequestQueue {
         self.waiting.push_back(QueuedRequest::Read(read));
     }
 
-    /// What a read that has to wait adds to the expected responses. It may read what a write before it writes.
-    pub(super) fn expect(&mut self, database: &Database, op: OpCode, body: &[u8]) -> usize {
+    /// What a read that has to wait adds to [`Self::expected_bytes`].
+    pub(super) fn estimate_response(&mut self, database: &Database, op: OpCode, body: &[u8]) -> usize {
         self.reads += 1;
         if matches!(op, OpCode::MULTI_READ | OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 | OpCode::FILTERED_LIST) {
             expected_response_bytes(database, op, body)
         } else if self.reads.is_multiple_of(SAMPLED_READS) {
-            SAMPLED_READS * expected_response_bytes(database, op, body).max(self.largest_write)
+            // The read may return what a write before it writes.
+            let sample = expected_response_bytes(database, op, body).max(self.largest_write);
+            SAMPLED_READS * sample
         } else {
             0
         }
@@ -128,8 +143,8 @@ impl RequestQueue {
     pub(super) fn pop_write(&mut self, now: Instant) -> bool {
         let next = self.waiting.pop_front_if(|next| matches!(next, QueuedRequest::Write { .. }));
         let Some(QueuedRequest::Write { bytes, permit, .. }) = next else { return false };
-        if let Some((turn, began_at)) = permit.and_then(|permit| permit.turn) {
-            turn.answered(began_at, now);
+        if let Some(turn) = permit.and_then(|permit| permit.turn) {
+            turn.share.answered(turn.began_at, now);
         }
         self.waiting_bytes -= bytes;
         true
@@ -138,11 +153,12 @@ impl RequestQueue {
     /// Drops the waiting requests.
     pub(super) fn clear(&mut self) {
         self.waiting.clear();
-        (self.waiting_bytes, self.expected_bytes) = (0, 0);
+        self.waiting_bytes = 0;
+        self.expected_bytes = 0;
     }
 
     /// Whether it holds nothing that is still needed.
     pub(super) fn is_unused(&self) -> bool {
-        self.sasl.is_none() && self.waiting.is_empty() && self.audit_records.is_empty() && self.pieces.bytes == 0
+        self.sasl.is_none() && self.waiting.is_empty() && self.audit_records.is_empty() && self.chunks.bytes == 0
     }
 }

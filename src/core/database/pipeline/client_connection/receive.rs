@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 
+use super::queue::LargeRequestGuard;
 use super::{
     ClientConnection, ConnectionState, LargeRequest, ReadRequest, WaitingRead, WriteRequest, answer_waiting,
     authentication, check_lease, end_of_lease,
@@ -16,6 +17,7 @@ use crate::database::pipeline::audit::{AuditRecord, logged_in};
 use crate::database::pipeline::early_refusal::{RefusalReason, refuse_early};
 use crate::database::pipeline::read::{self, IfLong, SLICE_BYTES};
 use crate::database::pipeline::read_tally::ReadTally;
+use crate::database::pipeline::statistics::RequestTimes;
 use crate::database::pipeline::{Database, path_of_request};
 use crate::metrics::ClientLimit;
 use crate::time::{Instant, Millis, WallTime};
@@ -26,7 +28,7 @@ use crate::wire::proto::{ErrorCode, OpCode, OpKind, RequestHeader};
 pub struct FrameArrival {
     /// When the frame is handled.
     pub now: Instant,
-    /// The same time on the wall clock. Kerberos tickets are validated against it.
+    /// When the frame is handled, on the wall clock. Kerberos tickets are validated against it.
     pub wall: WallTime,
     /// How long the frame waited because too many requests were in flight.
     pub waited: Millis,
@@ -49,15 +51,14 @@ impl FrameArrival {
 
 /// Handles the frames that have arrived on one connection together. The server's statistics have its reads once it is dropped.
 #[derive(Debug)]
-pub(crate) struct ReceiveTurn<'a> {
+pub(crate) struct ReceiveBatch<'a> {
     connection: &'a Arc<ClientConnection>,
     reads: ReadTally<'a>,
-    /// Those of the last read. The next one saves two atomic operations if they are the same.
+    /// The identities of the last read. While they stay the same, the next read saves the two atomic operations of a clone.
     identities: Option<Identities>,
 }
 
-impl<'a> ReceiveTurn<'a> {
-    /// Begins a turn of `connection`.
+impl<'a> ReceiveBatch<'a> {
     pub(crate) fn new(connection: &'a Arc<ClientConnection>) -> Self {
         Self { connection, reads: ReadTally::new(&connection.statistics), identities: None }
     }
@@ -71,28 +72,32 @@ pub fn receive(
     frame: &[u8],
     arrival: FrameArrival,
 ) -> Option<WriteRequest> {
-    receive_in(&mut ReceiveTurn::new(connection), database, state, frame, (arrival, None))
+    receive_in(&mut ReceiveBatch::new(connection), database, state, frame, arrival, None)
 }
 
-/// Handles a request of `length` bytes that exceeds `jute.maxbuffer`, of which `start` has arrived. It gets an error in its turn.
-/// The connection is closed instead if the client would not notice that error.
+/// Handles a request of `length` bytes that exceeds `jute.maxbuffer`, of which `start` has arrived. It gets an error after the
+/// responses to earlier requests. The connection is closed instead if the client would not notice that error.
 pub(crate) fn receive_too_long(
     database: &Database,
     connection: &Arc<ClientConnection>,
     state: &mut ConnectionState,
-    (start, length): (&[u8], usize),
+    start: &[u8],
+    length: usize,
     arrival: FrameArrival,
 ) {
-    let unnoticed = [OpCode::SET_WATCHES, OpCode::SET_WATCHES2, OpCode::PING, OpCode::CLOSE_SESSION];
-    let is_answered = |op: OpCode| matches!(op.kind(), OpKind::Read | OpKind::Write) && !unnoticed.contains(&op);
-    let (client, path, max) = (connection.address(), path_of_request(start), database.limits().request_bytes_max);
+    let client = connection.address();
+    let path = path_of_request(start);
+    let max = database.limits().request_bytes_max;
     let is_logged = database.overload().reach(ClientLimit::Size);
-    if let Some((body, _)) = RequestHeader::decode(start).ok().filter(|(_, header)| is_answered(header.op)) {
+    if let Ok((body, header)) = RequestHeader::decode(start)
+        && client_notices_error(header.op)
+    {
         if is_logged {
             warn!(%client, path, bytes = length, max, "refusing a request: it is longer than jute.maxbuffer allows");
         }
-        let header = &start[..start.len() - body.len()];
-        receive_in(&mut ReceiveTurn::new(connection), database, state, header, (arrival, Some(RefusalReason::TooLong)));
+        let only_header = &start[..start.len() - body.len()];
+        let mut batch = ReceiveBatch::new(connection);
+        receive_in(&mut batch, database, state, only_header, arrival, Some(RefusalReason::TooLong));
         return;
     }
     if is_logged {
@@ -104,6 +109,12 @@ pub(crate) fn receive_too_long(
     state.cut();
 }
 
+/// Whether an error in the response to this operation reaches the application.
+fn client_notices_error(op: OpCode) -> bool {
+    let unnoticed = [OpCode::SET_WATCHES, OpCode::SET_WATCHES2, OpCode::PING, OpCode::CLOSE_SESSION];
+    matches!(op.kind(), OpKind::Read | OpKind::Write) && !unnoticed.contains(&op)
+}
+
 /// Renews the session, because bytes of its client have arrived. If it may have expired, closes the connection and returns false.
 #[inline]
 pub(crate) fn keep_alive(
@@ -112,26 +123,36 @@ pub(crate) fn keep_alive(
     state: &mut ConnectionState,
     now: Instant,
 ) -> bool {
-    if let Some(heartbeat) = &state.heartbeat
-        && !heartbeat.renew(now, database.confirmed_at(), state.timeout)
-        && !state.is_held()
-    {
-        end_of_lease(connection, state);
-        return false;
+    let Some(heartbeat) = &state.heartbeat else { return true };
+    let has_lease = heartbeat.renew(now, database.confirmed_at(), state.timeout);
+    if has_lease || state.is_held() {
+        return true;
     }
-    true
+    end_of_lease(connection, state);
+    false
 }
 
-/// Like [`receive`], within a turn. With a reason, the request is refused.
+/// A request that has passed the checks of its connection and its session.
+struct CheckedRequest<'a> {
+    header: RequestHeader,
+    body: &'a [u8],
+    received_at: Instant,
+    refusal: Option<RefusalReason>,
+    size: LargeRequest,
+}
+
+/// Like [`receive`], for one frame of a batch. With a `refusal`, the request is answered with an error.
 #[inline]
 pub(crate) fn receive_in(
-    turn: &mut ReceiveTurn<'_>,
+    batch: &mut ReceiveBatch<'_>,
     database: &Database,
     state: &mut ConnectionState,
     frame: &[u8],
-    (arrival, refusal): (FrameArrival, Option<RefusalReason>),
+    arrival: FrameArrival,
+    refusal: Option<RefusalReason>,
 ) -> Option<WriteRequest> {
-    let (connection, now) = (turn.connection, arrival.now);
+    let connection = batch.connection;
+    let now = arrival.now;
     if !state.is_open() {
         return None;
     }
@@ -150,12 +171,14 @@ pub(crate) fn receive_in(
     if header.op.kind() == OpKind::Connection {
         let known = state.identities.len();
         authentication::authenticate(database, connection, state, header, body, arrival.wall);
-        logged_in(connection.address(), database.auth(), state.identities.get(known..).unwrap_or_default());
+        let proven = state.identities.get(known..).unwrap_or_default();
+        logged_in(connection.address(), database.auth(), proven);
         return None;
     }
     if !database.auth().admits(&state.identities) {
         let reply = authentication::connection_reply(header.xid, ErrorCode::SESSION_CLOSED_REQUIRE_AUTH);
-        state.push_reply(&connection.statistics, None, (header.op, now, now), reply, |_| ());
+        let times = RequestTimes { op: header.op, received_at: now, answered_at: now };
+        state.push_reply(&connection.statistics, None, times, reply, |_| ());
         state.close();
         return None;
     }
@@ -168,71 +191,116 @@ pub(crate) fn receive_in(
         return None;
     }
     let received_at = now - arrival.waited;
-    let refusal = refusal.or_else(|| refuse_early(database, &state.identities, (header.op, body), arrival.waited));
+    let refusal = refusal.or_else(|| refuse_early(database, &state.identities, header.op, body, arrival.waited));
     if refusal == Some(RefusalReason::Throttled) {
         connection.statistics.throttled_ops.fetch_add(1, Relaxed);
     }
     let asks_event_loop = header.op.kind() == OpKind::Write || header.op == OpCode::SYNC;
+    let request = CheckedRequest { header, body, received_at, refusal, size };
     if asks_event_loop && refusal.is_none() {
-        if matches!(header.op, OpCode::DELETE | OpCode::MULTI | OpCode::TRY_REMOVE | OpCode::REMOVE_RECURSIVE) {
-            connection.deletion_note.lock().expect(database.tree(), state.session, header.op, body);
-        }
-        let identities = Arc::clone(&state.identities);
-        let queue = state.queue.get_or_insert_default();
-        queue.push_write(body.len(), size);
-        if database.audits() {
-            let asked = (header.op, header.xid, body);
-            queue.audit_records.extend(AuditRecord::new(
-                asked,
-                state.session,
-                connection.ip,
-                (database.auth(), &identities),
-            ));
-        }
-        // A read that was deferred must not see this write.
-        if state.has_long_read() {
-            let _reads = answer_waiting(database, connection, state, now, None);
-        }
-        connection.statistics.outstanding.fetch_add(1, Relaxed);
-        return Some(WriteRequest {
-            connection: Arc::clone(connection),
-            session: state.session,
-            xid: header.xid,
-            op: header.op,
-            body: Bytes::copy_from_slice(body),
-            identities,
-            received_at,
-        });
-    }
-    turn.identities.take_if(|known| !Arc::ptr_eq(known, &state.identities));
-    let identities = &*turn.identities.get_or_insert_with(|| Arc::clone(&state.identities));
-    // A ping overtakes a deferred read, but not a write: a client has to leave a server whose writes are stuck.
-    let waits = state.is_held() || state.waiting() > 0 && !(header.op == OpCode::PING && state.has_long_read());
-    let request = ReadRequest { header, body, identities, received_at, refusal };
-    let expected = if waits {
-        // A read can be deferred only if nothing follows it.
-        let least = if read::restores_much(database, state, &request) { SLICE_BYTES } else { 0 };
-        state.queue.get_or_insert_default().expect(database, header.op, body).max(least)
-    } else if read::answer(database, connection, state, &request, (now, &mut turn.reads), IfLong::Defer) {
-        return None;
+        Some(queue_write(database, connection, state, request, now))
     } else {
+        answer_or_queue_read(batch, database, state, request, now);
+        None
+    }
+}
+
+/// Gives a write or a sync its place in the connection's queue, and returns it for the event loop.
+#[inline]
+fn queue_write(
+    database: &Database,
+    connection: &Arc<ClientConnection>,
+    state: &mut ConnectionState,
+    request: CheckedRequest<'_>,
+    now: Instant,
+) -> WriteRequest {
+    let CheckedRequest { header, body, received_at, size, .. } = request;
+    if matches!(header.op, OpCode::DELETE | OpCode::MULTI | OpCode::TRY_REMOVE | OpCode::REMOVE_RECURSIVE) {
+        connection.deletion_note.lock().note_request(database.tree(), state.session, header.op, body);
+    }
+    let identities = Arc::clone(&state.identities);
+    let queue = state.queue.get_or_insert_default();
+    queue.push_write(body.len(), size);
+    if database.audits()
+        && let Some(record) = AuditRecord::new(header, body, state.session, connection.ip, database.auth(), &identities)
+    {
+        queue.audit_records.push_back(record);
+    }
+    // A read that was deferred must not see this write.
+    if state.has_long_read() {
+        let _reads = answer_waiting(database, connection, state, now, None);
+    }
+    connection.statistics.outstanding.fetch_add(1, Relaxed);
+    WriteRequest {
+        connection: Arc::clone(connection),
+        session: state.session,
+        xid: header.xid,
+        op: header.op,
+        body: Bytes::copy_from_slice(body),
+        identities,
+        received_at,
+    }
+}
+
+/// Answers a read or a refused request at once, unless it has to wait for earlier requests, or is so long that it is deferred.
+#[inline]
+fn answer_or_queue_read(
+    batch: &mut ReceiveBatch<'_>,
+    database: &Database,
+    state: &mut ConnectionState,
+    request: CheckedRequest<'_>,
+    now: Instant,
+) {
+    let CheckedRequest { header, body, received_at, refusal, size } = request;
+    let identities = match &mut batch.identities {
+        Some(cached) if Arc::ptr_eq(cached, &state.identities) => &*cached,
+        outdated => &*outdated.insert(Arc::clone(&state.identities)),
+    };
+    let request = ReadRequest { header, body, identities, received_at, refusal };
+    let expected = if has_to_wait(state, header.op) {
+        // A read can be deferred only if nothing follows it. So large an estimate pauses the connection.
+        let least = if read::restores_much(database, state, &request) { SLICE_BYTES } else { 0 };
+        let estimate = state.queue.get_or_insert_default().estimate_response(database, header.op, body);
+        estimate.max(least)
+    } else {
+        let is_answered =
+            read::answer(database, batch.connection, state, &request, now, &mut batch.reads, IfLong::Defer);
+        if is_answered {
+            return;
+        }
         SLICE_BYTES
     };
-    let (body, identities) = (Bytes::copy_from_slice(body), Arc::clone(identities));
+    let body = Bytes::copy_from_slice(body);
+    let identities = Arc::clone(identities);
     let read = WaitingRead { header, body, identities, received_at, refusal, expected_bytes: 0, _size: size };
     state.queue.get_or_insert_default().push_read(Box::new(read), expected);
-    None
+}
+
+/// Whether a read has to wait for earlier requests, or for the end of a hold.
+#[inline]
+fn has_to_wait(state: &ConnectionState, op: OpCode) -> bool {
+    if state.is_held() {
+        return true;
+    }
+    if state.waiting() == 0 {
+        return false;
+    }
+    // A ping overtakes a deferred read, but not a write: a client has to leave a server whose writes are stuck.
+    let overtakes = op == OpCode::PING && state.has_long_read();
+    !overtakes
 }
 
 /// Counts a request if it is large (TH-07). Returns `None` if too many bytes of large requests are in flight.
 fn admit_size(connection: &ClientConnection, who: &[Identity], bytes: usize, config: &Config) -> Option<LargeRequest> {
-    if config.large_request_threshold.is_none_or(|threshold| bytes <= threshold || is_operator_action(who)) {
+    let is_large = config.large_request_threshold.is_some_and(|threshold| bytes > threshold);
+    if !is_large || is_operator_action(who) {
         return Some(LargeRequest::default());
     }
     let statistics = &connection.statistics;
     let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
     let in_flight = statistics.large_request_bytes.fetch_add(bytes, Relaxed).saturating_add(bytes);
-    let counted = LargeRequest(Some((Arc::clone(statistics), bytes)));
+    // If the request is refused, dropping the guard takes its bytes out of the sum again.
+    let counted = Some(LargeRequestGuard { statistics: Arc::clone(statistics), bytes });
     if usize::try_from(in_flight).is_ok_and(|in_flight| in_flight <= config.large_request_bytes_max) {
         return Some(counted);
     }

@@ -8,7 +8,6 @@ use super::Database;
 use crate::config::{Config, ElasticShare};
 use crate::database::pipeline::{UnreadResponses, disconnect};
 use crate::database::tree::{ListState, ZnodeRef};
-use crate::database::watch::WatchTable;
 use crate::metrics::ClientLimit;
 
 /// The limits that concern reads and snapshots.
@@ -69,7 +68,7 @@ impl Database {
         usize::try_from(self.limits.unread.beside(self.tree.held_bytes())).unwrap_or(usize::MAX)
     }
 
-    /// Encoded lists of children may take a part of that share.
+    /// Encoded lists of children may take a part of the share for unread responses.
     fn list_bytes_max(&self) -> usize {
         self.unread_bytes_max() / 4
     }
@@ -101,19 +100,24 @@ impl Database {
     pub fn close_largest_watchers(&self, wake: &mut Vec<Waker>) {
         if self.has_excess_watches.load(Relaxed) {
             self.has_excess_watches.store(false, Relaxed);
-            while self.close_largest_watcher(wake).is_some() {}
+            while self.close_largest_watcher(wake) {}
         }
     }
 
+    /// Returns whether a connection had to be closed.
     #[cold]
-    fn close_largest_watcher(&self, wake: &mut Vec<Waker>) -> Option<()> {
-        let max = (self.watch_bytes_max() / 4).saturating_mul(5);
-        let (connection, paths, bytes) = {
-            let watchers = self.watchers.lock();
-            let bytes = watchers.table.memory_bytes();
-            let (id, _) = (bytes > max).then_some(&watchers.table).and_then(WatchTable::worst_holder)?;
-            (watchers.connections.get(id.0 as usize)?.clone()?, watchers.table.num_paths_of(id), bytes)
-        };
+    fn close_largest_watcher(&self, wake: &mut Vec<Waker>) -> bool {
+        let tolerated = (self.watch_bytes_max() / 4).saturating_mul(5);
+        let watchers = self.watchers.lock();
+        let bytes = watchers.table.memory_bytes();
+        if bytes <= tolerated {
+            return false;
+        }
+        let Some((id, _)) = watchers.table.worst_holder() else { return false };
+        let Some(connection) = watchers.connections.get(id.0 as usize).cloned().flatten() else { return false };
+        let paths = watchers.table.num_paths_of(id);
+        // `disconnect` locks the watches again.
+        drop(watchers);
         if self.overload().reach(ClientLimit::Watches) {
             warn!(
                 client = %connection.address(), session = %connection.lock().session(), paths, bytes,
@@ -122,6 +126,6 @@ impl Database {
         }
         wake.extend(connection.lock().cut());
         disconnect(self, &connection);
-        Some(())
+        true
     }
 }

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use bytes::{Buf, BufMut, BytesMut};
 
 use super::waiting::UnreadPing;
-use super::{Intake, IntakeContext, IntakeTurn, WaitReason, frame_length};
+use super::{Intake, IntakeContext, IntakePass, LENGTH_BYTES, WaitReason, frame_length};
 use crate::database::pipeline::admission::PoolShare;
 use crate::database::pipeline::{ConnectionState, FrameArrival};
 use crate::time::{Instant, Millis, earliest};
@@ -36,14 +36,14 @@ pub(super) struct RequestBacklog {
     pub(super) since: Instant,
     /// When bytes have last arrived, or could not for lack of room.
     pub(super) heard_at: Instant,
-    /// Whether the requests have since waited for the client to read its responses.
+    /// Whether, since `heard_at`, the requests have waited for the client to read its responses.
     has_waited_for_client: bool,
 }
 
 impl RequestBacklog {
-    /// Takes the bytes of `input`, perhaps except for its first frame. The next `skip` bytes belong to a frame that is discarded.
-    fn begin(input: &mut BytesMut, skip: usize, leaves_first: bool, now: Instant) -> Self {
-        let first = frame_length(input).filter(|_| leaves_first).map_or(skip, frame_bytes);
+    /// Takes the bytes of `input`, except for the `first` ones. Those belong to a frame that has begun to wait or is being
+    /// discarded, and may not all have arrived.
+    fn begin(input: &mut BytesMut, first: usize, now: Instant) -> Self {
         let kept = first.min(input.len());
         let mut backlog = Self { frame_rest: first - kept, since: now, heard_at: now, ..Self::default() };
         backlog.add(&input[kept..]);
@@ -51,12 +51,14 @@ impl RequestBacklog {
         backlog
     }
 
+    /// Appends bytes that have arrived, and counts the pings among them instead of keeping them.
     pub(super) fn add(&mut self, mut bytes: &[u8]) {
         while let Some(&byte) = bytes.first() {
             if self.frame_rest > 0 {
                 let (part, rest) = bytes.split_at(self.frame_rest.min(bytes.len()));
                 self.bytes.extend(part);
-                (self.frame_rest, bytes) = (self.frame_rest - part.len(), rest);
+                self.frame_rest -= part.len();
+                bytes = rest;
                 continue;
             }
             self.head.push(byte);
@@ -64,7 +66,9 @@ impl RequestBacklog {
             if self.head == PING {
                 self.pings += 1;
                 self.head.clear();
-            } else if let Some(length) = frame_length(&self.head).filter(|_| !PING.starts_with(&self.head)) {
+            } else if let Some(length) = frame_length(&self.head)
+                && !PING.starts_with(&self.head)
+            {
                 self.frame_rest = frame_bytes(length) - self.head.len();
                 self.bytes.extend(self.head.drain(..));
             }
@@ -73,50 +77,81 @@ impl RequestBacklog {
 
     /// How many more bytes it can take now. It asks for more memory if it is full.
     fn make_room(&mut self, context: &IntakeContext<'_>) -> usize {
-        let (used, free) = (self.bytes.len() + self.head.len(), context.admission.small_bytes);
+        let used = self.bytes.len() + self.head.len();
+        let without_pool = context.admission.small_bytes;
         let memory = self.memory.get_or_insert_with(|| context.admission.backlogs.ask(0, context.waker));
-        let allowed = free + memory.amount;
-        if (allowed..BYTES_MAX).contains(&used) && memory.try_grow((2 * used).min(BYTES_MAX) - allowed) {
-            self.bytes.reserve_exact(free + memory.amount - self.bytes.len());
+        let mut allowed = without_pool + memory.amount;
+        if used >= allowed && used < BYTES_MAX {
+            let doubled = (2 * used).min(BYTES_MAX);
+            if memory.try_grow(doubled - allowed) {
+                allowed = doubled;
+                self.bytes.reserve_exact(allowed - self.bytes.len());
+            }
         }
-        (free + memory.amount).saturating_sub(used)
+        allowed.saturating_sub(used)
     }
 
-    /// Whether the backlog has outlasted its release. Its requests renewed the session when they arrived, and now do so again: the
-    /// server is slow, and a client without pings would expire for that. A wait for the client itself is no such reason: the kernel
-    /// of a frozen process still takes output for a long time.
+    /// Whether the last byte that has arrived ends a frame.
+    fn ends_with_whole_frame(&self) -> bool {
+        self.frame_rest == 0 && self.head.is_empty()
+    }
+
+    /// Whether the requests are still in the backlog well after `Waiting::release_at` has ended their rate limit.
+    ///
+    /// They renewed the session when they arrived, and now do so again: the server is slow, and a client without pings would expire
+    /// for that. A wait for the client itself is no such reason: the kernel of a frozen process still takes output for a long time.
     pub(super) fn is_overdue(&self, state: &ConnectionState, now: Instant) -> bool {
-        !self.has_ended && !self.has_waited_for_client && now >= self.heard_at + state.timeout().duration() / 5 * 3
+        if self.has_ended || self.has_waited_for_client {
+            return false;
+        }
+        let silence_max = state.timeout().duration() / 5 * 3;
+        now >= self.heard_at + silence_max
     }
 }
 
-/// The size of a frame with its prefix. A negative length closes the connection when its turn comes.
+/// How often a connection with a full backlog gets a pass. It is never zero.
+fn full_backlog_interval(state: &ConnectionState) -> Millis {
+    state.timeout().duration() / 16 + Millis(1)
+}
+
+/// The size of a frame with its prefix. A negative length closes the connection when the frame is handled.
 fn frame_bytes(length: i32) -> usize {
-    4 + usize::try_from(length).unwrap_or(0)
+    LENGTH_BYTES + usize::try_from(length).unwrap_or(0)
 }
 
 impl Intake {
+    #[inline]
+    pub(super) fn backlog(&self) -> Option<&RequestBacklog> {
+        self.waiting.as_ref()?.backlog.as_ref()
+    }
+
+    #[inline]
+    pub(super) fn backlog_mut(&mut self) -> Option<&mut RequestBacklog> {
+        self.waiting.as_mut()?.backlog.as_mut()
+    }
+
     /// The client has closed its side of the connection. Returns whether a backlog has to be handled first.
     pub fn socket_has_ended(&mut self) -> bool {
-        let backlog = self.waiting.as_mut().and_then(|waiting| waiting.backlog.as_mut());
-        backlog.map(|backlog| backlog.has_ended = true).is_some()
+        let Some(backlog) = self.backlog_mut() else { return false };
+        backlog.has_ended = true;
+        true
     }
 
     /// All that has arrived was read. If that ends with a whole frame, the client's last ping was seen.
     #[inline]
     pub fn socket_is_empty(&mut self) {
-        if let Some(waiting) = &mut self.waiting {
-            let backlog = waiting.backlog.as_ref();
-            let is_whole =
-                backlog.map_or(self.input.is_empty(), |backlog| backlog.frame_rest + backlog.head.len() == 0);
-            if is_whole {
-                waiting.unread_ping = None;
-            }
+        let Some(waiting) = &mut self.waiting else { return };
+        let ends_with_whole_frame = match &waiting.backlog {
+            Some(backlog) => backlog.ends_with_whole_frame(),
+            None => self.input.is_empty(),
+        };
+        if ends_with_whole_frame {
+            waiting.unread_ping = None;
         }
     }
 }
 
-impl IntakeTurn<'_> {
+impl IntakePass<'_> {
     /// The connection cannot handle its next request. Unless that ends soon, it reads on. Returns how many bytes it can take.
     #[cold]
     pub(super) fn listen(&mut self, reason: WaitReason, now: Instant) -> usize {
@@ -128,12 +163,10 @@ impl IntakeTurn<'_> {
         let Some(backlog) = &mut waiting.backlog else {
             // Under a rate limit, many short waits add up.
             if !matches!(reason, WaitReason::Rate | WaitReason::Throttle) && now < blocked_since + SHORT_WAIT {
-                return self.call_again_by(blocked_since + SHORT_WAIT);
+                self.call_again_by(blocked_since + SHORT_WAIT);
+                return 0;
             }
-            let (input, leaves_first) = (&mut self.intake.input, waiting.has_begun());
-            self.has_heard |= !input.is_empty();
-            waiting.backlog = Some(RequestBacklog::begin(input, waiting.skip, leaves_first, now));
-            self.serve_backlog(now);
+            self.begin_backlog(now);
             return self.listen(reason, now);
         };
         if backlog.has_ended {
@@ -144,32 +177,60 @@ impl IntakeTurn<'_> {
         if room > 0 {
             return room.min(self.context.admission.large_bytes());
         }
-        let quarter = self.state.timeout().duration() / 4;
         if reason == WaitReason::OwnOutput {
-            // The server cannot see the client's pings now. But the socket is full, so it takes output only if the client reads.
-            self.has_heard |= self.context.has_taken_output;
-            self.serve_backlog(now);
-            // The client may be blocked in its own send, so that only memory from another backlog can end the wait.
-            return self.call_again_by(now + quarter / 4 + Millis(1));
+            self.wait_for_reader_with_full_backlog(now);
+        } else {
+            self.wait_for_server_with_full_backlog(reason, blocked_since, now);
         }
-        // The client may be sending, and must not suffer because the server does not read.
-        self.has_heard = true;
-        waiting.unread_ping.get_or_insert(UnreadPing { since: now, requests_released: 0 });
-        // After half a timeout without a response, every library has sent a ping. It is answered unseen, as are the next ones.
-        let is_owed = now >= blocked_since + 2 * quarter;
-        backlog.pings += usize::from(is_owed);
-        let release_at = if reason == WaitReason::Rate { Some(waiting.release_at(&self.state, now)) } else { None };
-        self.serve_backlog(now);
-        if let Some(waiting) = self.intake.waiting.as_mut().filter(|_| is_owed) {
-            waiting.blocked_since = Some(now - quarter);
-        }
-        self.call_again_by(earliest(now + quarter / 4 + Millis(1), release_at))
+        0
     }
 
-    /// Returns that nothing is read until then.
-    fn call_again_by(&mut self, at: Instant) -> usize {
+    /// Moves the input into a new backlog, and answers the pings in it.
+    fn begin_backlog(&mut self, now: Instant) {
+        let waiting = self.intake.waiting.get_or_insert_default();
+        let input = &mut self.intake.input;
+        self.has_heard |= !input.is_empty();
+        let first = match frame_length(input) {
+            Some(length) if waiting.has_begun() => frame_bytes(length),
+            Some(_) | None => waiting.skip,
+        };
+        waiting.backlog = Some(RequestBacklog::begin(input, first, now));
+        self.serve_backlog(now);
+    }
+
+    /// The socket cannot be read, and the client is to blame: it does not read its responses.
+    fn wait_for_reader_with_full_backlog(&mut self, now: Instant) {
+        // The server cannot see the client's pings now. But the socket is full, so it takes output only if the client reads.
+        self.has_heard |= self.context.has_taken_output;
+        self.serve_backlog(now);
+        // The client may be blocked in its own send, so that only memory from another backlog can end the wait.
+        self.call_again_by(now + full_backlog_interval(&self.state));
+    }
+
+    /// The socket cannot be read, and a limit of the server is the cause.
+    fn wait_for_server_with_full_backlog(&mut self, reason: WaitReason, blocked_since: Instant, now: Instant) {
+        // The client may be sending, and must not suffer because the server does not read.
+        self.has_heard = true;
+        let waiting = self.intake.waiting.get_or_insert_default();
+        waiting.unread_ping.get_or_insert(UnreadPing { since: now, requests_released: 0 });
+        // After half a timeout without a response, every library has sent a ping. It is answered unseen, as are the next ones.
+        let quarter = self.state.timeout().duration() / 4;
+        let owes_ping = now >= blocked_since + 2 * quarter;
+        if owes_ping && let Some(backlog) = &mut waiting.backlog {
+            backlog.pings += 1;
+        }
+        let release_at = if reason == WaitReason::Rate { Some(waiting.release_at(&self.state, now)) } else { None };
+        self.serve_backlog(now);
+        if owes_ping && let Some(waiting) = &mut self.intake.waiting {
+            // This makes the next ping due after a quarter of the timeout.
+            waiting.blocked_since = Some(now - quarter);
+        }
+        self.call_again_by(earliest(now + full_backlog_interval(&self.state), release_at));
+    }
+
+    /// Asks for the next pass at `at`, unless it is due earlier.
+    fn call_again_by(&mut self, at: Instant) {
         self.outcome.due = Some(earliest(at, self.outcome.due));
-        0
     }
 
     /// Renews the session if the client was heard, and lets its pings overtake the backlog.
@@ -178,9 +239,11 @@ impl IntakeTurn<'_> {
         let Some(waiting) = &mut self.intake.waiting else { return };
         let Some(backlog) = &mut waiting.backlog else { return };
         let arrival = FrameArrival { renews_session: false, ..FrameArrival::at(now) };
-        let takes_pings = |state: &ConnectionState| match self.context.pause(state, false) {
+        let takes_pings = |state: &ConnectionState| match self.context.pause(state) {
+            None => true,
+            // A ping overtakes a deferred read, but not a write.
             Some(WaitReason::OwnWrites) => state.has_long_read(),
-            pause => pause.is_none(),
+            Some(_) => false,
         };
         if std::mem::take(&mut self.has_heard) {
             backlog.heard_at = now;
@@ -188,7 +251,7 @@ impl IntakeTurn<'_> {
             super::keep_alive(self.database, self.context.connection, &mut self.state, now);
         }
         while backlog.pings > 0 && takes_pings(&self.state) {
-            super::receive_in(&mut self.receiver, self.database, &mut self.state, &PING[4..], (arrival, None));
+            super::receive_in(&mut self.receiver, self.database, &mut self.state, &PING[LENGTH_BYTES..], arrival, None);
             backlog.pings -= 1;
             self.outcome.overtaking_pings += 1;
             waiting.blocked_since = None;
@@ -202,16 +265,17 @@ impl IntakeTurn<'_> {
             return false;
         }
         let room = self.reserve_large_frame().unwrap_or_else(|| self.context.admission.large_bytes());
-        let Some(backlog) = self.intake.waiting.as_mut().map(|waiting| &mut waiting.backlog) else { return false };
-        let Some(RequestBacklog { bytes, head, pings, .. }) = backlog else { return false };
-        if !bytes.is_empty() {
-            self.intake.input.put(bytes.take(room));
-        } else if *pings == 0 {
-            self.intake.input.extend_from_slice(head);
-            *backlog = None;
-        } else {
+        let Some(waiting) = &mut self.intake.waiting else { return false };
+        let Some(backlog) = &mut waiting.backlog else { return false };
+        if !backlog.bytes.is_empty() {
+            self.intake.input.put((&mut backlog.bytes).take(room));
+            return true;
+        }
+        if backlog.pings > 0 {
             return false;
         }
+        self.intake.input.extend_from_slice(&backlog.head);
+        waiting.backlog = None;
         true
     }
 }
@@ -228,7 +292,8 @@ mod tests {
         for arrived in 0..=stream.len() {
             for size in 1..20 {
                 let mut input = BytesMut::from(&stream[..arrived]);
-                let mut backlog = RequestBacklog::begin(&mut input, 0, true, Instant::ORIGIN);
+                let first = frame_length(&input).map_or(0, frame_bytes);
+                let mut backlog = RequestBacklog::begin(&mut input, first, Instant::ORIGIN);
                 stream[arrived..].chunks(size).for_each(|part| backlog.add(part));
                 input.put(backlog.bytes);
                 assert_eq!(input, [&with_ping_inside[..], &[0; 4], &with_ping_inside, &close].concat());

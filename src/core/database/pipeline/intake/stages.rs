@@ -1,5 +1,5 @@
 //! The stages that a request passes before it is handled (docs/overload.md). Each stage is one thing that it can wait for, and
-//! one function. A request skips the stages that do not apply to it, and most requests skip all (`IntakeTurn::next_request`).
+//! one function. A request skips the stages that do not apply to it, and most requests skip all (`IntakePass::next_request`).
 //!
 //! ```text
 //!  AwaitingClaim ──► RateLimited ──┬────────────── it has arrived whole ──────────────┐
@@ -14,15 +14,15 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::waiting::{Deadline, NextRequest, wait_max};
-use super::{IntakeTurn, Wait, WaitReason};
-use crate::database::pipeline::admission::PoolShare;
+use super::{IntakePass, OpenTurn, Wait, WaitReason};
+use crate::database::pipeline::admission::{PoolShare, RateExcess};
 use crate::database::pipeline::path_of_request;
 use crate::database::pipeline::read::unshared_response_bytes;
 use crate::metrics::{ClientLimit, Counter};
 use crate::time::{Instant, Millis};
 use crate::wire::proto::{OpCode, OpKind, RequestHeader};
 
-/// What a request waits for. Times are on the monotonic clock.
+/// What a request waits for.
 #[derive(Debug)]
 pub(super) enum RequestStage {
     /// The commit of the connection's claim (rule C2 of docs/replication.md).
@@ -55,7 +55,7 @@ pub(super) struct RequestTicket {
 pub(super) struct PassedStages {
     /// When it passed its rate limit. All later stages share one deadline, which counts from then.
     queued_at: Instant,
-    /// The memory of a large write's own bytes. Only writes behind it wait for that.
+    /// The memory of a large write's own bytes, which is held until the write is handled. Only writes behind it wait for that.
     _memory: Option<PoolShare>,
     /// Its place among the outstanding requests, unless it had to wait again after getting it.
     pub(super) slot: Option<PoolShare>,
@@ -121,11 +121,11 @@ impl Candidate<'_> {
     }
 
     fn is_complete(&self) -> bool {
-        self.frame.start.len() == self.frame.length
+        self.frame.is_complete()
     }
 }
 
-impl IntakeTurn<'_> {
+impl IntakePass<'_> {
     /// Takes a request as far as it can go now. If it is incomplete, success means that it may be received.
     #[inline(never)]
     pub(super) fn admit(&mut self, frame: &NextRequest<'_>, now: Instant) -> Result<(), Wait> {
@@ -178,7 +178,8 @@ impl IntakeTurn<'_> {
         Deadline { at: passed.queued_at + wait_max(&self.state), now: request.now }
     }
 
-    /// This wait has no deadline: like a write, the claim is committed or the connection is closed.
+    /// Waits for the claim, and then charges the rate limits. This wait has no deadline: like a write, the claim is committed or the
+    /// connection is closed.
     fn await_claim(&self, request: &Candidate<'_>) -> Step {
         if request.op.is_some() && self.context.connection.awaits_claim() {
             return Step::Stay(RequestStage::AwaitingClaim, Wait { reason: WaitReason::Claim, deadline: None });
@@ -189,10 +190,11 @@ impl IntakeTurn<'_> {
 
     /// Counts a request towards the rate limits. Returns how long it has to wait.
     fn charge_rate(&self, request: &Candidate<'_>) -> Millis {
-        let client = (&**self.database.auth(), self.state.identities());
-        let write_bytes = request.is_limited_write().then_some(request.frame.length);
-        let times = (request.now, wait_max(&self.state));
-        let Some((delay, rule)) = self.context.limits.rates.charge(client, write_bytes, times) else {
+        let write_bytes = if request.is_limited_write() { Some(request.frame.length) } else { None };
+        let delay_max = wait_max(&self.state);
+        let rates = &self.context.limits.rates;
+        let excess = rates.charge(self.database.auth(), self.state.identities(), write_bytes, request.now, delay_max);
+        let Some(RateExcess { delay, rule }) = excess else {
             return Millis::ZERO;
         };
         if self.database.overload().reach(ClientLimit::Rate) {
@@ -248,7 +250,9 @@ impl IntakeTurn<'_> {
             let mut slot = slot.unwrap_or_else(|| self.context.admission.outstanding.ask(1, self.context.waker));
             if let Err(wait) = self.deadline(request, passed).grants(&mut slot, WaitReason::Throttle) {
                 self.intake.waiting.get_or_insert_default().throttled_since.get_or_insert(request.now);
-                metrics.count(Counter::request_throttle_wait_count, is_first_attempt.into());
+                if is_first_attempt {
+                    metrics.count(Counter::request_throttle_wait_count, 1);
+                }
                 return Step::Stay(RequestStage::Throttled { slot: Some(slot), since }, wait);
             }
             // Apache counts each of its sleeps.
@@ -278,23 +282,24 @@ impl IntakeTurn<'_> {
     }
 
     fn await_turn(&mut self, request: &Candidate<'_>, passed: &PassedStages, turn: Option<PoolShare>) -> Step {
-        let admission = self.context.admission;
-        let is_small = request.frame.length + self.state.waiting_bytes() <= admission.small_bytes;
-        if is_small || self.write_turn.is_some() {
+        if !self.needs_write_turn(request.frame.length) {
             return Step::Enter(RequestStage::Admitted);
         }
-        let mut turn = turn.unwrap_or_else(|| {
-            admission
-                .writes
-                .set_flush_latency(Millis(self.context.connection.statistics().flush_latency_ms.load(Relaxed)));
-            // One turn covers the writes that have arrived behind this one, too.
-            admission.writes.ask(request.frame.arrived.min(admission.window_bytes_min()), self.context.waker)
-        });
+        let mut turn = turn.unwrap_or_else(|| self.ask_for_turn(request));
         if let Err(wait) = self.deadline(request, passed).grants(&mut turn, WaitReason::Turn) {
             return Step::Stay(RequestStage::AwaitingTurn { turn: Some(turn) }, wait);
         }
-        self.write_turn = Some((turn, 0));
+        self.write_turn = Some(OpenTurn { share: turn, used: 0 });
         Step::Enter(RequestStage::Admitted)
+    }
+
+    fn ask_for_turn(&self, request: &Candidate<'_>) -> PoolShare {
+        let admission = self.context.admission;
+        let flush_latency_ms = self.context.connection.statistics().flush_latency_ms.load(Relaxed);
+        admission.writes.set_flush_latency(Millis(flush_latency_ms));
+        // One turn covers the writes that have arrived behind this one, too.
+        let bytes = request.frame.arrived.min(admission.window_bytes_min());
+        admission.writes.ask(bytes, self.context.waker)
     }
 }
 

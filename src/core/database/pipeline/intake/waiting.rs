@@ -7,12 +7,12 @@
 
 use super::backlog::RequestBacklog;
 use super::stages::{RequestStage, RequestTicket};
-use super::{Intake, IntakeTurn, frame_length};
+use super::{Intake, IntakePass, LENGTH_BYTES, frame_length};
 use crate::database::pipeline::admission::{Overdraft, PoolShare};
 use crate::database::pipeline::{ConnectionState, LongRead, path_of_request};
 use crate::metrics::{AdvancedSummary, Counter};
-use crate::time::{Instant, Millis, earliest};
-use crate::wire::proto::OpCode;
+use crate::time::{Instant, Millis};
+use crate::wire::proto::{OpCode, RequestHeader};
 
 /// How often a request asks again for memory that has no queue, or that it is overdue for.
 const RETRY_INTERVAL: Millis = Millis(20);
@@ -50,24 +50,40 @@ pub enum WaitReason {
 pub struct Wait {
     /// The cause.
     pub reason: WaitReason,
-    /// When the next turn is due. `None` if the connection waits for itself or for its claim.
+    /// When the next pass is due. `None` if the connection waits for itself or for its claim.
     pub deadline: Option<Instant>,
 }
 
 /// The next request of a connection.
 pub(super) struct NextRequest<'a> {
-    /// As much of it as has arrived.
+    /// As much of the request as has arrived, without the length field.
     pub(super) start: &'a [u8],
+    /// The value of its length field.
     pub(super) length: usize,
-    /// The bytes that have arrived of it and of later ones.
+    /// The bytes that have arrived of this frame and of later ones.
     pub(super) arrived: usize,
+}
+
+impl NextRequest<'_> {
+    #[inline]
+    pub(super) const fn is_complete(&self) -> bool {
+        self.start.len() == self.length
+    }
+
+    /// The size of the whole frame, with its length field.
+    #[inline]
+    pub(super) const fn frame_bytes(&self) -> usize {
+        LENGTH_BYTES + self.length
+    }
 }
 
 /// The state of a connection whose requests are not simply read and handled. Most connections have none.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
+    /// The progress of the next request, once it has entered the stages of admission.
     pub(super) ticket: Option<RequestTicket>,
     long_read: Option<LongReadTicket>,
+    /// What the client has sent since the wait became long.
     pub(super) backlog: Option<RequestBacklog>,
     /// Since when the connection has waited without a response.
     pub(super) blocked_since: Option<Instant>,
@@ -87,11 +103,20 @@ pub(super) struct UnreadPing {
     pub(super) requests_released: u32,
 }
 
+impl UnreadPing {
+    /// When requests begin to be released to get to the ping.
+    fn release_at(self, state: &ConnectionState) -> Instant {
+        self.since + state.timeout().duration() / 5
+    }
+}
+
 /// The progress of a deferred read.
 #[derive(Debug)]
 struct LongReadTicket {
     queued_at: Instant,
-    turn: Option<PoolShare>,
+    /// The right to prepare a long read, or a place in the queue for it. `None` while there is no room for the response.
+    share: Option<PoolShare>,
+    /// `None` until `share` is granted.
     progress: Option<LongRead>,
 }
 
@@ -109,12 +134,21 @@ impl Deadline {
 
     /// Whether a share is granted. An overdue request takes a turn in any case, but memory only one at a time.
     pub(super) fn grants(self, share: &mut PoolShare, reason: WaitReason) -> Result<(), Wait> {
-        let overdraft = if reason == WaitReason::Memory { Overdraft::Single } else { Overdraft::Allowed };
-        let is_granted = share.is_granted(if self.is_over() { overdraft } else { Overdraft::Refused });
-        let deadline = Some(if self.is_over() { self.now + RETRY_INTERVAL } else { self.at });
-        if is_granted { Ok(()) } else { Err(Wait { reason, deadline }) }
+        let overdraft = if !self.is_over() {
+            Overdraft::Refused
+        } else if reason == WaitReason::Memory {
+            Overdraft::Single
+        } else {
+            Overdraft::Allowed
+        };
+        if share.is_granted(overdraft) {
+            return Ok(());
+        }
+        let next_attempt = if self.is_over() { self.now + RETRY_INTERVAL } else { self.at };
+        Err(Wait { reason, deadline: Some(next_attempt) })
     }
 
+    /// The wait for room for a response. That has no queue, so the request asks again shortly.
     pub(super) fn retry(self) -> Wait {
         Wait { reason: WaitReason::Memory, deadline: Some(self.now + RETRY_INTERVAL) }
     }
@@ -128,6 +162,7 @@ pub(super) fn wait_max(state: &ConnectionState) -> Millis {
 }
 
 impl Waiting {
+    /// Whether the next request has entered the stages of admission.
     pub(super) const fn has_begun(&self) -> bool {
         self.ticket.is_some()
     }
@@ -145,18 +180,28 @@ impl Waiting {
     /// When the rate limit ends for a client that could otherwise lose its connection. kazoo gives a ping a third of the
     /// timeout. The C client and Rust's send none while they get responses, so they need them all in time for the next ping.
     pub(super) fn release_at(&self, state: &ConnectionState, now: Instant) -> Instant {
-        let (since, heard_at) = self.backlog.as_ref().map_or((now, now), |backlog| (backlog.since, backlog.heard_at));
-        let for_clickhouse = state.is_clickhouse().then(|| since + CLICKHOUSE_DELAY);
-        let for_unseen_ping = self.unread_ping.map(|ping| ping.since + state.timeout().duration() / 5);
-        let for_any_client = heard_at + state.timeout().duration() / 2;
-        earliest(earliest(for_any_client, for_clickhouse), for_unseen_ping)
+        let waiting_since = self.backlog.as_ref().map_or(now, |backlog| backlog.since);
+        let heard_at = self.backlog.as_ref().map_or(now, |backlog| backlog.heard_at);
+        let mut release_at = heard_at + state.timeout().duration() / 2;
+        if state.is_clickhouse() {
+            release_at = release_at.min(waiting_since + CLICKHOUSE_DELAY);
+        }
+        if let Some(ping) = self.unread_ping {
+            release_at = release_at.min(ping.release_at(state));
+        }
+        release_at
     }
 
-    /// The next request is handled.
+    /// Whether the client has closed its side of the connection behind a backlog.
+    fn has_client_left(&self) -> bool {
+        self.backlog.as_ref().is_some_and(|backlog| backlog.has_ended)
+    }
+
+    /// Notes that the next request is handled now, and returns its ticket.
     pub(super) fn end_wait(&mut self, state: &ConnectionState, now: Instant) -> Option<RequestTicket> {
         self.blocked_since = None;
         if let Some(ping) = &mut self.unread_ping
-            && now >= ping.since + state.timeout().duration() / 5
+            && now >= ping.release_at(state)
         {
             ping.requests_released += 1;
             if ping.requests_released >= RELEASED_REQUESTS {
@@ -171,7 +216,7 @@ impl Intake {
     /// A part of [`ClientConnection::check_invariants`](super::ClientConnection::check_invariants).
     pub(in crate::database::pipeline) fn check_invariants(&self) {
         let Some(waiting) = &self.waiting else { return };
-        // Each turn ends by dropping an empty `Waiting`. Otherwise the connection would never take the fast path again.
+        // Each pass ends by dropping an empty `Waiting`. Otherwise the connection would never take the fast path again.
         assert!(!waiting.is_idle(), "[connection] an intake waits for nothing");
         if let Some(ticket) = &waiting.ticket {
             ticket.check_invariants();
@@ -184,7 +229,7 @@ impl Intake {
         if let Some(ticket) = &waiting.ticket {
             ticket.visit_shares(visit);
         }
-        if let Some(LongReadTicket { turn: Some(share), .. }) = &waiting.long_read {
+        if let Some(LongReadTicket { share: Some(share), .. }) = &waiting.long_read {
             visit(share);
         }
         if let Some(RequestBacklog { memory: Some(share), .. }) = &waiting.backlog {
@@ -193,38 +238,49 @@ impl Intake {
     }
 }
 
-impl IntakeTurn<'_> {
+impl IntakePass<'_> {
     /// The write that was just received counts towards `request_throttle_max_requests` until it is answered.
     pub(super) fn count_outstanding(&mut self, ticket: Option<RequestTicket>) {
-        if let Some(write) = self.context.limits.throttles().then(|| self.state.last_write()).flatten() {
-            let ask = || self.context.admission.outstanding.ask(1, self.context.waker);
-            write
-                .slot
-                .insert(ticket.and_then(|ticket| ticket.passed.slot).unwrap_or_else(ask))
-                .is_granted(Overdraft::Allowed);
+        if !self.context.limits.throttles() {
+            return;
         }
+        let Some(write) = self.state.last_write() else { return };
+        let mut slot = match ticket.and_then(|ticket| ticket.passed.slot) {
+            Some(slot) => slot,
+            None => self.context.admission.outstanding.ask(1, self.context.waker),
+        };
+        // The write is in flight already, so it counts even if the pool is full.
+        slot.is_granted(Overdraft::Allowed);
+        write.slot = Some(slot);
     }
 
     /// Whether a throttled request is dropped, and its connection closed, because no client waits for the response any more.
     /// closeSession is never dropped: the session has to end even if its client is gone.
     pub(super) fn drops_stale_request(&mut self, frame: &[u8], waited: Millis) -> bool {
-        let (config, metrics) = (&self.context.limits.settings.throttle, self.database.metrics());
+        let config = &self.context.limits.settings.throttle;
+        let metrics = self.database.metrics();
         if self.context.limits.throttles() {
             metrics.observe(AdvancedSummary::request_throttle_queue_time_ms, waited.0);
         }
-        let Some(waiting) = self.intake.waiting.as_ref().filter(|waiting| waiting.throttled_since.is_some()) else {
+        let Some(waiting) = &self.intake.waiting else { return false };
+        if waiting.throttled_since.is_none() {
             return false;
-        };
-        let is_gone = config.stale_connection && waiting.backlog.as_ref().is_some_and(|backlog| backlog.has_ended);
+        }
+        let is_gone = config.stale_connection && waiting.has_client_left();
         let is_late = config.stale_latency && waited > self.state.timeout().duration();
-        if !(is_gone || is_late) || frame.get(4..8) == Some(&OpCode::CLOSE_SESSION.0.to_be_bytes()[..]) {
+        if !is_gone && !is_late {
             return false;
         }
-        metrics.count(if config.drop_stale { Counter::stale_requests_dropped } else { Counter::stale_requests }, 1);
-        if config.drop_stale {
-            self.state.cut();
+        if RequestHeader::decode(frame).is_ok_and(|(_, header)| header.op == OpCode::CLOSE_SESSION) {
+            return false;
         }
-        config.drop_stale
+        if !config.drop_stale {
+            metrics.count(Counter::stale_requests, 1);
+            return false;
+        }
+        metrics.count(Counter::stale_requests_dropped, 1);
+        self.state.cut();
+        true
     }
 
     /// Whether a deferred read comes next. A request that has begun to wait is taken first, so that it holds nothing meanwhile.
@@ -232,7 +288,9 @@ impl IntakeTurn<'_> {
     pub(super) fn is_long_read_due(&mut self) -> bool {
         let Some(waiting) = &mut self.intake.waiting else { return self.state.has_long_read() };
         let is_due = self.state.has_long_read() && !waiting.has_begun();
-        waiting.long_read.take_if(|_| !is_due);
+        if !is_due {
+            waiting.long_read = None;
+        }
         is_due
     }
 
@@ -240,23 +298,30 @@ impl IntakeTurn<'_> {
     #[cold]
     pub(super) fn advance_long_read(&mut self, now: Instant) -> bool {
         self.outcome.wait = self.try_long_read(now).err();
-        if self.outcome.wait.is_none_or(|wait| wait.reason == WaitReason::OwnOutput) {
-            self.intake.waiting.iter_mut().for_each(|waiting| waiting.long_read = None);
+        let is_answered = self.outcome.wait.is_none();
+        // A client that waits for itself holds nothing, so its read begins again later.
+        let waits_for_client = self.outcome.wait.is_some_and(|wait| wait.reason == WaitReason::OwnOutput);
+        if (is_answered || waits_for_client)
+            && let Some(waiting) = &mut self.intake.waiting
+        {
+            waiting.long_read = None;
         }
-        self.outcome.has_progressed |= self.outcome.wait.is_none();
-        self.outcome.wait.is_none()
+        self.outcome.has_progressed |= is_answered;
+        is_answered
     }
 
     fn try_long_read(&mut self, now: Instant) -> Result<(), Wait> {
         if self.context.has_slow_reader(self.state.unsent()) {
             return Err(Wait { reason: WaitReason::OwnOutput, deadline: None });
         }
-        let (context, waiting) = (self.context, &mut **self.intake.waiting.get_or_insert_default());
-        let ticket = waiting.long_read.get_or_insert(LongReadTicket { queued_at: now, turn: None, progress: None });
+        let context = self.context;
+        let waiting = self.intake.waiting.get_or_insert_default();
+        let has_client_left = waiting.has_client_left();
+        let ticket = waiting.long_read.get_or_insert(LongReadTicket { queued_at: now, share: None, progress: None });
         let is_catch_up = self.state.has_catch_up();
         let wait = if is_catch_up { wait_max(&self.state).min(CATCH_UP_TIME) } else { wait_max(&self.state) };
         let deadline = Deadline { at: ticket.queued_at + wait, now };
-        if is_catch_up && waiting.backlog.as_ref().is_some_and(|backlog| backlog.has_ended) {
+        if is_catch_up && has_client_left {
             self.state.cut();
             return Ok(());
         }
@@ -270,43 +335,52 @@ impl IntakeTurn<'_> {
             }
         } else {
             let unread = &context.connection.statistics().unread;
-            if !unread.find_room(self.state.long_read_bytes(self.database, unread), deadline.is_over()) {
-                ticket.turn = None;
+            let bytes = self.state.long_read_bytes(self.database, unread);
+            if !unread.find_room(bytes, deadline.is_over()) {
+                ticket.share = None;
                 return Err(deadline.retry());
             }
             // Only the reads that are being prepared have memory that `unread` does not count.
             let pool = if is_catch_up { &context.admission.catch_ups } else { &context.admission.long_reads };
-            deadline.grants(ticket.turn.get_or_insert_with(|| pool.ask(1, context.waker)), WaitReason::Memory)?;
+            let share = ticket.share.get_or_insert_with(|| pool.ask(1, context.waker));
+            deadline.grants(share, WaitReason::Memory)?;
             ticket.progress = Some(LongRead::default());
         }
         // Other connections are served before each slice, and so between two long reads as well.
         Err(Wait { reason: WaitReason::Turn, deadline: Some(now) })
     }
 
-    /// Sets the time of the next turn. Returns how many bytes may be read until then.
+    /// Sets the time of the next pass. Returns how many bytes may be read until then.
     #[inline]
-    pub(super) fn plan_next_turn(&mut self, now: Instant) -> usize {
+    pub(super) fn plan_next_pass(&mut self, now: Instant) -> usize {
         if let Some(waiting) = &mut self.intake.waiting {
             let reason = self.outcome.wait.map(|wait| wait.reason);
-            waiting.throttled_since.take_if(|_| reason != Some(WaitReason::Throttle));
-            waiting.blocked_since.take_if(|_| reason.is_none_or(|reason| reason == WaitReason::OwnWrites));
+            if reason != Some(WaitReason::Throttle) {
+                waiting.throttled_since = None;
+            }
+            if matches!(reason, None | Some(WaitReason::OwnWrites)) {
+                waiting.blocked_since = None;
+            }
         }
         if let Some(wait) = self.outcome.wait {
             self.outcome.due = wait.deadline;
             return self.listen(wait.reason, now);
         }
+        // What has arrived already is handled before more is read.
         if self.outcome.due.is_some() {
-            0
-        } else {
-            self.receive_large_frame(now).unwrap_or_else(|| self.context.admission.large_bytes())
+            return 0;
         }
+        self.receive_large_frame(now).unwrap_or_else(|| self.context.admission.large_bytes())
     }
 
     /// Makes room for the rest of a frame that has its memory, and returns that number of bytes.
     pub(super) fn reserve_large_frame(&mut self) -> Option<usize> {
-        let RequestStage::Receiving { .. } = self.intake.waiting.as_ref()?.ticket.as_ref()?.stage else { return None };
+        let ticket = self.intake.waiting.as_ref()?.ticket.as_ref()?;
+        if !matches!(ticket.stage, RequestStage::Receiving { .. }) {
+            return None;
+        }
         let input = &mut self.intake.input;
-        let whole = 4 + usize::try_from(frame_length(input)?).ok()?;
+        let whole = LENGTH_BYTES + usize::try_from(frame_length(input)?).ok()?;
         if input.capacity() < whole {
             let start = std::mem::replace(input, bytes::BytesMut::with_capacity(whole));
             input.extend_from_slice(&start);
@@ -324,11 +398,14 @@ impl IntakeTurn<'_> {
             *heard_at = now;
         }
         let whole_max = self.state.timeout().duration().max(SENDER_PAUSE);
-        let until = (*heard_at + SENDER_PAUSE).min(*began_at + whole_max);
+        let next_bytes_due = *heard_at + SENDER_PAUSE;
+        let last_bytes_due = *began_at + whole_max;
+        let until = next_bytes_due.min(last_bytes_due);
+        // A late client may go on while nobody else wants the memory, so that is checked from time to time.
         self.outcome.due = Some(if now < until { until } else { now + SENDER_PAUSE / 3 });
         if now >= until && memory.is_wanted() {
             warn!(
-                client = %self.context.connection.address(), path = self.intake.input.get(4..).and_then(path_of_request),
+                client = %self.context.connection.address(), path = self.intake.input.get(LENGTH_BYTES..).and_then(path_of_request),
                 bytes = frame_length(&self.intake.input),
                 "closing a client's connection: it is too slow to send a large request, and others wait for that share of \
                  memoryMaxBytes"

@@ -5,14 +5,12 @@
 use bytes::BytesMut;
 
 use super::multi::{put_number, put_part};
-use super::{TxnContext, TxnPreparer, valid_path};
+use super::{CreateMode, TxnContext, TxnPreparer, valid_path};
 use crate::database::auth::PathAccess;
 use crate::wire::jute::JuteWrite;
 use crate::wire::path;
-use crate::wire::proto::{
-    Check, CheckVersion, Create, CreateFlags, ErrorCode, MultiOp, OpCode, Perms, RemoveRecursive,
-};
-use crate::wire::txn::{CreateKind, Txn};
+use crate::wire::proto::{Check, CheckVersion, Create, ErrorCode, MultiOp, OpCode, Perms, RemoveRecursive};
+use crate::wire::txn::Txn;
 
 /// The size of a delete in a multi, without its path, bytes.
 const PART_BYTES: usize = 12;
@@ -28,12 +26,12 @@ impl TxnPreparer {
         out: &mut BytesMut,
     ) -> Result<(), ErrorCode> {
         let savepoint = self.outstanding.begin();
-        let list = out.len();
+        let count_at = out.len();
         out.length(1);
         match self.part(context, write, out) {
             Ok(records) => {
                 self.outstanding.keep();
-                put_number(records, list, out);
+                put_number(records, count_at, out);
                 Ok(())
             }
             Err(error) => {
@@ -49,25 +47,25 @@ impl TxnPreparer {
         removes.saturating_mul(self.outstanding.len() + ops.len()) > SCANNED_MAX
     }
 
-    /// Returns the type of the logged part.
+    /// Prepares createIfNotExists. Returns the type of the logged part.
     pub(super) fn create_if_not_exists(
         &mut self,
         context: &TxnContext<'_>,
         create: &Create<'_>,
-        (mode, kind): (CreateFlags, CreateKind),
+        mode: CreateMode,
         out: &mut BytesMut,
     ) -> Result<OpCode, ErrorCode> {
-        if mode.sequential {
+        if mode.is_sequential {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
-        match self.create(context, create, (mode, kind), out) {
+        match self.create(context, create, mode, out) {
             Ok(()) => Ok(OpCode::CREATE),
             Err(ErrorCode::NODE_EXISTS) => Ok(put_no_change(create.path.as_deref(), out)),
             Err(error) => Err(error),
         }
     }
 
-    /// Returns the type of the logged part.
+    /// Prepares tryRemove. Returns the type of the logged part.
     pub(super) fn try_remove(
         &mut self,
         context: &TxnContext<'_>,
@@ -137,7 +135,8 @@ impl TxnPreparer {
         if let Some(znode) = &znode {
             self.check_acl(context, znode, Perms::READ)?;
         }
-        check.verify(znode.map(|znode| znode.visible_stat(context.tree)).as_ref())?;
+        let stat = znode.map(|znode| znode.visible_stat(context.tree));
+        check.verify(stat.as_ref())?;
         Ok(put_no_change(Some(path), out))
     }
 }

@@ -1,14 +1,17 @@
 //! The limits on writes: the memory for the tree, quotas, a session's ephemerals, and the size of a txn (docs/overload.md).
+//!
+//! Above `dataMaxBytes` lies the *reserve*, in which small writes are still accepted, so that locks and elections keep working.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 
+use super::multi::FailedPart;
 use super::{PrepareConfig, TxnContext, TxnPreparer};
 use crate::config::DataLimit;
 use crate::database::auth::{AclRefusal, PathAccess, is_operator_action, touches_settings};
-use crate::database::pipeline::activity::cut;
+use crate::database::pipeline::activity::abbreviate;
 use crate::database::pipeline::pending_usage::memory_growth;
 use crate::database::tree::{QuotaUsage, Tree};
 use crate::metrics::ClientLimit;
@@ -36,7 +39,7 @@ enum ReserveShare {
     Nothing = 0,
     /// Any ephemeral or container, an ACL, a znode that grows a little, or any write of a session that has added little.
     Upkeep = 2,
-    /// A write of such a session, except for a create below a parent with many children. Hadoop's failover needs this.
+    /// A write of a session that has added little, except for a create below a parent with many children. Hadoop's failover needs this.
     State = 3,
     /// An ephemeral of a session that has few.
     Lock = 4,
@@ -52,8 +55,21 @@ pub(super) struct WriteLimits {
     reserve_users: BTreeMap<SessionId, u64>,
     /// Within a multi: the number of the part that is being prepared.
     pub(super) part: Option<usize>,
-    /// The first part of this multi that exceeds the limit on data, and the least share of all that do.
-    excess: Option<(usize, ReserveShare)>,
+    excess: Option<MultiExcess>,
+}
+
+/// Parts of the current multi exceed the limit on data.
+#[derive(Clone, Copy, Debug)]
+struct MultiExcess {
+    /// The number of the first of those parts. It gets the error.
+    first_part: usize,
+    /// The least share of the reserve that any of those parts may use.
+    share: ReserveShare,
+}
+
+/// Whether a write that adds `more` exceeds a quota. A negative `limit` is no quota.
+const fn exceeds_quota(limit: i64, used: i64, more: i64) -> bool {
+    limit >= 0 && more > 0 && used + more > limit
 }
 
 impl TxnPreparer {
@@ -80,8 +96,10 @@ impl TxnPreparer {
     /// Sets the size above which writes that add data are refused, bytes.
     pub fn limit_data(&mut self, bytes_max: u64, tree: &Tree) {
         let used = self.future_bytes(tree);
-        if self.limits.data_bytes_max.replace(bytes_max) != Some(bytes_max) {
-            let is_beyond_reserve = used > bytes_max.saturating_add(4 * DataLimit::reserve_quarter(bytes_max));
+        if self.limits.data_bytes_max != Some(bytes_max) {
+            self.limits.data_bytes_max = Some(bytes_max);
+            let reserve_bytes = 4 * DataLimit::reserve_quarter(bytes_max);
+            let is_beyond_reserve = used > bytes_max.saturating_add(reserve_bytes);
             self.limits.reserve_from = if is_beyond_reserve { used } else { bytes_max };
         }
         if used < bytes_max {
@@ -94,9 +112,12 @@ impl TxnPreparer {
     pub(super) fn charge_reserve(&mut self, context: &TxnContext<'_>, before: i64) {
         let growth = self.outstanding.usage.memory_bytes() - before;
         if growth != 0 && self.limits.data_bytes_max.is_some_and(|max| self.future_bytes(context.tree) > max) {
-            let (users, session) = (&mut self.limits.reserve_users, context.header.session);
-            let bytes = users.remove(&session).unwrap_or(0).saturating_add_signed(growth);
-            users.extend((bytes > 0).then_some((session, bytes)));
+            let session = context.header.session;
+            let charged = self.limits.reserve_users.remove(&session).unwrap_or(0);
+            let charged = charged.saturating_add_signed(growth);
+            if charged > 0 {
+                self.limits.reserve_users.insert(session, charged);
+            }
         }
         if context.header.op == OpCode::CLOSE_SESSION {
             self.limits.reserve_users.remove(&context.header.session);
@@ -124,7 +145,8 @@ impl TxnPreparer {
         kind: CreateKind,
         siblings: u32,
     ) -> Result<(), ErrorCode> {
-        let (added, session) = (QuotaUsage { count: 1, bytes: length as i64 }, context.header.session);
+        let added = QuotaUsage { count: 1, bytes: length as i64 };
+        let session = context.header.session;
         self.check_quota(context, path, added)?;
         if kind == CreateKind::Ephemeral {
             self.check_ephemerals(context, path)?;
@@ -156,6 +178,7 @@ impl TxnPreparer {
         })
     }
 
+    /// Checks that the tree may grow by `growth` bytes. `share` is only asked if that exceeds the limit.
     #[inline]
     fn check_memory(
         &mut self,
@@ -164,16 +187,19 @@ impl TxnPreparer {
         growth: i64,
         share: impl FnOnce(&Self) -> ReserveShare,
     ) -> Result<(), ErrorCode> {
-        let Some(bytes_max) = self.limits.data_bytes_max.filter(|_| growth > 0) else { return Ok(()) };
+        let Some(bytes_max) = self.limits.data_bytes_max else { return Ok(()) };
+        if growth <= 0 {
+            return Ok(());
+        }
         let needed = self.future_bytes(context.tree).saturating_add_signed(growth);
         if needed <= bytes_max || is_operator_action(context.identities) {
             return Ok(());
         }
         let share = share(self);
-        let Some(part) = self.limits.part else { return self.use_reserve(path, (needed, growth), share) };
-        // Later parts may free as much.
-        let (_, least) = self.limits.excess.get_or_insert((part, share));
-        *least = share.min(*least);
+        let Some(part) = self.limits.part else { return self.use_reserve(path, needed, growth, share) };
+        // Later parts of the multi may free as much, so `end_multi` decides.
+        let excess = self.limits.excess.get_or_insert(MultiExcess { first_part: part, share });
+        excess.share = excess.share.min(share);
         Ok(())
     }
 
@@ -183,33 +209,38 @@ impl TxnPreparer {
         self.outstanding.usage.memory_bytes()
     }
 
-    /// All parts of a multi are prepared. Returns the part that fails because the multi as a whole needs too much memory.
+    /// Ends a multi whose parts are all prepared. `before` is what [`TxnPreparer::begin_multi`] has returned.
+    /// Returns the part that fails because the multi as a whole needs too much memory.
     pub(super) fn end_multi<'a>(
         &self,
         tree: &Tree,
         before: i64,
         path_of: impl FnOnce(usize) -> &'a str,
-    ) -> Option<(usize, ErrorCode)> {
-        let (part, share) = self.limits.excess?;
+    ) -> Option<FailedPart> {
+        let MultiExcess { first_part, share } = self.limits.excess?;
         let growth = self.outstanding.usage.memory_bytes() - before;
-        self.use_reserve(path_of(part), (self.future_bytes(tree), growth), share).err().map(|error| (part, error))
+        match self.use_reserve(path_of(first_part), self.future_bytes(tree), growth, share) {
+            Ok(()) => None,
+            Err(error) => Some(FailedPart { at: first_part, error }),
+        }
     }
 
     /// Decides about a txn that adds `growth` bytes, so that the tree takes `needed` bytes.
     #[cold]
-    fn use_reserve(&self, path: &str, (needed, growth): (u64, i64), share: ReserveShare) -> Result<(), ErrorCode> {
+    fn use_reserve(&self, path: &str, needed: u64, growth: i64, share: ReserveShare) -> Result<(), ErrorCode> {
         let max = self.limits.data_bytes_max.unwrap_or(u64::MAX);
         let allowed = if share == ReserveShare::Nothing || growth > SMALL_TXN_BYTES {
             max
         } else {
-            self.limits.reserve_from.saturating_add(share as u64 * DataLimit::reserve_quarter(max))
+            let share_bytes = share as u64 * DataLimit::reserve_quarter(max);
+            self.limits.reserve_from.saturating_add(share_bytes)
         };
         if growth <= 0 || needed <= allowed {
             return Ok(());
         }
         if self.config.metrics.overload.reach(ClientLimit::Data) {
             warn!(
-                path = cut(path),
+                path = abbreviate(path),
                 bytes = growth,
                 max,
                 "refusing a write: the data would exceed dataMaxBytes; delete znodes, or give the servers more memory"
@@ -219,14 +250,15 @@ impl TxnPreparer {
     }
 
     fn check_ephemerals(&self, context: &TxnContext<'_>, path: &str) -> Result<(), ErrorCode> {
-        let (Some(max), session) = (self.config.settings.memory.session_ephemerals_max, context.header.session) else {
-            return Ok(());
-        };
-        if context.tree.num_ephemerals_of(session) as i64 + self.outstanding.usage.ephemerals(session) < max as i64 {
+        let Some(max) = self.config.settings.memory.session_ephemerals_max else { return Ok(()) };
+        let session = context.header.session;
+        let applied = context.tree.num_ephemerals_of(session) as i64;
+        let pending = self.outstanding.usage.ephemerals(session);
+        if applied + pending < max as i64 {
             return Ok(());
         }
         if self.config.metrics.overload.reach(ClientLimit::Ephemerals) {
-            warn!(%session, path = cut(path), max, "refusing an ephemeral: its session has reached maxEphemeralsPerSession");
+            warn!(%session, path = abbreviate(path), max, "refusing an ephemeral: its session has reached maxEphemeralsPerSession");
         }
         Err(self.config.settings.memory.error_code.into())
     }
@@ -241,15 +273,16 @@ impl TxnPreparer {
         let Some((subject, limits, applied)) = context.tree.quota_of(path) else { return Ok(()) };
         let pending = self.outstanding.usage.quota(subject);
         let usage = QuotaUsage { count: applied.count + pending.count, bytes: applied.bytes + pending.bytes };
-        let over = |limit: i64, used: i64, more: i64| limit > -1 && more > 0 && used + more > limit;
-        if (over(limits.count_hard, usage.count, added.count) || over(limits.bytes_hard, usage.bytes, added.bytes))
+        let exceeds_hard_count = exceeds_quota(limits.count_hard, usage.count, added.count);
+        let exceeds_hard_bytes = exceeds_quota(limits.bytes_hard, usage.bytes, added.bytes);
+        if (exceeds_hard_count || exceeds_hard_bytes)
             && !is_operator_action(context.identities)
             && self.config.auth.enforces_quota(&self.config.metrics.overload, subject)
         {
             if self.config.metrics.overload.reach(ClientLimit::HardQuota) {
                 warn!(
-                    quota = cut(subject),
-                    path = cut(path),
+                    quota = abbreviate(subject),
+                    path = abbreviate(path),
                     ?limits,
                     ?usage,
                     "a write would exceed a hard quota, and is refused"
@@ -258,24 +291,27 @@ impl TxnPreparer {
             self.config.metrics.namespaces().count_quota_exceeded(path);
             return Err(ErrorCode::QUOTA_EXCEEDED);
         }
-        let over_soft = |hard: i64, soft: i64, used: i64, more: i64| hard < 0 && over(soft, used, more);
-        let is_over = over_soft(limits.count_hard, limits.count, usage.count, added.count)
-            || over_soft(limits.bytes_hard, limits.bytes, usage.bytes, added.bytes);
-        if is_over && self.config.metrics.overload.reach(ClientLimit::SoftQuota) {
-            warn!(quota = cut(subject), ?limits, ?usage, "a write exceeds a soft quota");
+        // A soft quota applies only where there is no hard one.
+        let exceeds_soft_count = limits.count_hard < 0 && exceeds_quota(limits.count, usage.count, added.count);
+        let exceeds_soft_bytes = limits.bytes_hard < 0 && exceeds_quota(limits.bytes, usage.bytes, added.bytes);
+        if (exceeds_soft_count || exceeds_soft_bytes) && self.config.metrics.overload.reach(ClientLimit::SoftQuota) {
+            warn!(quota = abbreviate(subject), ?limits, ?usage, "a write exceeds a soft quota");
         }
         Ok(())
     }
 
     /// Warns if the sequence numbers below `parent` are running out. After the last one, they stay the same.
     pub(super) fn check_sequence_number(&self, parent: &str, number: i32) {
-        if (0..SEQUENCE_WARNING).contains(&number) || !self.config.metrics.overload.reach(ClientLimit::SequenceNumbers)
-        {
+        if (0..SEQUENCE_WARNING).contains(&number) {
+            return;
+        }
+        let is_logged = self.config.metrics.overload.reach(ClientLimit::SequenceNumbers);
+        if !is_logged {
             return;
         }
         *self.config.metrics.overload.short_of_numbers.lock() = Some(parent.to_owned());
         warn!(
-            path = cut(parent),
+            path = abbreviate(parent),
             number,
             max = i32::MAX,
             "the sequence numbers below this znode are running out, and then sequential creates fail with NodeExists; \

@@ -2,11 +2,19 @@
 
 use bytes::BytesMut;
 
-use super::request_shape::layout;
+use super::request_shape::result_op;
 use super::{TxnContext, TxnPreparer};
 use crate::wire::jute::JuteWrite;
 use crate::wire::proto::{Condition, ErrorCode, MultiOp, OpCode};
 use crate::wire::txn::CreateKind;
+
+/// The operation at which a multi fails.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FailedPart {
+    /// Its position in the request.
+    pub(super) at: usize,
+    pub(super) error: ErrorCode,
+}
 
 impl TxnPreparer {
     /// Prepares all parts as one txn. The record of a failed multi has the records of the parts before the failed one,
@@ -17,7 +25,7 @@ impl TxnPreparer {
         ops: &[MultiOp<'_>],
         out: &mut BytesMut,
     ) -> Result<Box<[OpCode]>, ErrorCode> {
-        let list = out.len();
+        let count_at = out.len();
         out.length(ops.len());
         // A limit fails an operation, not the request: the C client aborts if a multi has no results.
         if self.takes_too_long(ops, context.identities) {
@@ -25,8 +33,11 @@ impl TxnPreparer {
             return Ok(Box::default());
         }
         context.tree.prefetch(ops.iter().filter_map(MultiOp::path));
-        let (savepoint, pending_bytes) = (self.outstanding.begin(), self.begin_multi());
-        let (mut records, mut failure, mut is_too_long) = (0, None, false);
+        let savepoint = self.outstanding.begin();
+        let pending_bytes = self.begin_multi();
+        let mut records = 0;
+        let mut failure = None;
+        let mut is_too_long = false;
         for (at, op) in ops.iter().enumerate() {
             let start = out.len();
             self.limits.part = Some(at);
@@ -35,17 +46,20 @@ impl TxnPreparer {
                 Err(error) => {
                     is_too_long = !self.fits(out);
                     out.truncate(start);
-                    failure = Some((at, error));
+                    failure = Some(FailedPart { at, error });
                     break;
                 }
             }
         }
         self.limits.part = None;
         let path_of = |at: usize| ops[at].path().unwrap_or_default();
-        let Some((at, error)) = failure.or_else(|| self.end_multi(context.tree, pending_bytes, path_of)) else {
-            put_number(records, list, out);
+        if failure.is_none() {
+            failure = self.end_multi(context.tree, pending_bytes, path_of);
+        }
+        let Some(FailedPart { at, error }) = failure else {
+            put_number(records, count_at, out);
             self.outstanding.keep();
-            return Ok(ops.iter().map(layout).collect());
+            return Ok(ops.iter().map(result_op).collect());
         };
         self.outstanding.roll_back(&savepoint);
         if error == ErrorCode::MARSHALLING {
@@ -55,8 +69,10 @@ impl TxnPreparer {
         put_errors(ops.len() - at, error, out);
         if records != at || is_too_long || !self.fits(out) {
             // The response has one result for each operation, so the record needs one part for each.
-            out.truncate(list + 4);
-            (0..at).for_each(|_| put_error(ErrorCode::OK, out));
+            out.truncate(count_at + 4);
+            for _ in 0..at {
+                put_error(ErrorCode::OK, out);
+            }
             put_errors(ops.len() - at, error, out);
         }
         self.check_length(path_of(at), out)?;
@@ -75,16 +91,17 @@ impl TxnPreparer {
         }
         put_part(out, |out| match op {
             MultiOp::Create(create) => {
-                let (mode, kind) = self.kind_in_multi(create)?;
+                let mode = self.mode_in_multi(create)?;
                 if create.op == OpCode::CREATE_IF_NOT_EXISTS {
-                    return self.create_if_not_exists(context, create, (mode, kind), out);
+                    return self.create_if_not_exists(context, create, mode, out);
                 }
-                match self.create(context, create, (mode, kind), out) {
-                    Err(ErrorCode::NO_NODE) => self.create_with_sequence_number(context, create, (mode, kind), out)?,
+                match self.create(context, create, mode, out) {
+                    // A request that raises a counter first fails as an ordinary one: see `raised_counters`.
+                    Err(ErrorCode::NO_NODE) => self.create_with_sequence_number(context, create, mode, out)?,
                     created => created?,
                 }
                 // Apache 3.8.0 cannot read create2 inside a multi, so it is logged as create (storage.md 2.3).
-                Ok(match kind {
+                Ok(match mode.kind {
                     CreateKind::Persistent | CreateKind::Ephemeral => OpCode::CREATE,
                     CreateKind::Container => OpCode::CREATE_CONTAINER,
                     CreateKind::Ttl(_) => OpCode::CREATE_TTL,
@@ -119,6 +136,7 @@ pub(super) fn put_part(
     put: impl FnOnce(&mut BytesMut) -> Result<OpCode, ErrorCode>,
 ) -> Result<(), ErrorCode> {
     let start = out.len();
+    // Room for the type and the length, which are known only afterwards.
     out.int(0);
     out.int(0);
     let logged = put(out)?;
@@ -135,8 +153,10 @@ pub(super) fn put_number(number: usize, at: usize, out: &mut BytesMut) {
 
 /// Appends `parts` errors: the one of the failed part, and "not reached" for the parts after it.
 fn put_errors(parts: usize, error: ErrorCode, out: &mut BytesMut) {
-    let others = std::iter::repeat(ErrorCode::RUNTIME_INCONSISTENCY);
-    std::iter::once(error).chain(others).take(parts).for_each(|code| put_error(code, out));
+    for part in 0..parts {
+        let code = if part == 0 { error } else { ErrorCode::RUNTIME_INCONSISTENCY };
+        put_error(code, out);
+    }
 }
 
 fn put_error(code: ErrorCode, out: &mut BytesMut) {

@@ -4,11 +4,10 @@
 
 use bytes::BytesMut;
 
-use super::{TxnContext, TxnPreparer, valid_path};
+use super::{CreateMode, TxnContext, TxnPreparer, valid_path};
 use crate::database::auth::PathAccess;
 use crate::wire::path::{self, NEXT_SEQUENCE_MAX, RAISE_COUNTER};
-use crate::wire::proto::{Create, CreateFlags, ErrorCode, Perms, SetData};
-use crate::wire::txn::CreateKind;
+use crate::wire::proto::{Create, ErrorCode, Perms, SetData};
 
 /// The length of the number at the end of a sequential znode's name.
 const SEQUENCE_DIGITS: usize = 10;
@@ -28,6 +27,7 @@ impl TxnPreparer {
         if set_data.version <= before.stat.version {
             return Err(ErrorCode::BAD_VERSION);
         }
+        // The ordinary setData below adds the last 1.
         let mut raised = before.clone();
         raised.stat.version = set_data.version - 1;
         self.outstanding.change(context.header.zxid, context.tree, path, Some(&before), Some(raised));
@@ -39,7 +39,7 @@ impl TxnPreparer {
         &mut self,
         context: &TxnContext<'_>,
         create: &Create<'_>,
-        kind: (CreateFlags, CreateKind),
+        mode: CreateMode,
         out: &mut BytesMut,
     ) -> Result<(), ErrorCode> {
         let path = without_prefix(create.path.as_deref())?;
@@ -54,7 +54,7 @@ impl TxnPreparer {
         let mut raised = before.clone();
         raised.stat.cversion = number;
         self.outstanding.change(context.header.zxid, context.tree, parent_path, Some(&before), Some(raised));
-        self.create(context, &Create { path: Some(path.into()), ..create.clone() }, kind, out)
+        self.create(context, &Create { path: Some(path.into()), ..create.clone() }, mode, out)
     }
 }
 
@@ -67,8 +67,14 @@ fn without_prefix(path: Option<&str>) -> Result<&str, ErrorCode> {
     }
 }
 
+/// The sequence number at the end of a znode's name, if it has one to which a counter may be raised.
 fn sequence_number(name: &str) -> Option<i32> {
-    let digits = name.get(name.len().checked_sub(SEQUENCE_DIGITS)?..)?;
-    let number = digits.parse().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
-    (number < NEXT_SEQUENCE_MAX).then_some(number)
+    let start = name.len().checked_sub(SEQUENCE_DIGITS)?;
+    let digits = name.get(start..)?;
+    // `parse` would accept a sign.
+    if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let number = digits.parse().ok()?;
+    if number < NEXT_SEQUENCE_MAX { Some(number) } else { None }
 }

@@ -10,7 +10,7 @@ pub fn multi_result_ops(op: OpCode, body: &[u8]) -> Box<[OpCode]> {
         return Box::default();
     }
     match Request::decode(op, body) {
-        Ok((_, Request::Multi(ops))) => ops.iter().map(layout).collect(),
+        Ok((_, Request::Multi(ops))) => ops.iter().map(result_op).collect(),
         Ok(_) | Err(_) => Box::default(),
     }
 }
@@ -20,9 +20,8 @@ pub fn multi_result_ops(op: OpCode, body: &[u8]) -> Box<[OpCode]> {
 #[must_use]
 pub fn makes_ephemeral(op: OpCode, body: &[u8]) -> bool {
     let is_ephemeral = |create: &Create<'_>| create.mode().is_some_and(|mode| mode.ephemeral);
-    match op {
-        OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_IF_NOT_EXISTS | OpCode::MULTI => {}
-        _ => return false,
+    if !matches!(op, OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_IF_NOT_EXISTS | OpCode::MULTI) {
+        return false;
     }
     match Request::decode(op, body) {
         Ok((_, Request::Create(create) | Request::ClickHouseWrite(MultiOp::Create(create)))) => is_ephemeral(&create),
@@ -34,7 +33,7 @@ pub fn makes_ephemeral(op: OpCode, body: &[u8]) -> bool {
 }
 
 /// The op code under which the result of one part is sent. For a create it depends on the flags.
-pub(super) fn layout(op: &MultiOp<'_>) -> OpCode {
+pub(super) fn result_op(op: &MultiOp<'_>) -> OpCode {
     match op {
         MultiOp::Create(create) => match (create.op, create.mode()) {
             (OpCode::CREATE2 | OpCode::CREATE_CONTAINER, _) => OpCode::CREATE2,

@@ -8,14 +8,16 @@ const SEQUENTIAL: i32 = 2;
 
 #[test]
 fn digests_stay_right_when_the_sequence_numbers_run_out() {
-    let (mut tree, requester) = (Tree::new(TreeOptions::default()), Requester::of(SessionId(1), 1));
+    let mut tree = Tree::new(TreeOptions::default());
+    let requester = Requester::of(SessionId(1), 1);
     let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(1), time_ms: 0, op: OpCode::CREATE };
-    let (kind, parent_cversion) = (CreateKind::Persistent, i32::MAX - 1);
+    let kind = CreateKind::Persistent;
+    let parent_cversion = i32::MAX - 1;
     let old = Txn::Create(CreateTxn { path: "/old".into(), data: None, acl: OPEN_ACL, kind, parent_cversion });
     tree.apply(&header, &old, &mut (), &mut Vec::new());
-    let (auth, settings, metrics) = Default::default();
-    let mut preparer =
-        TxnPreparer::new(PrepareConfig { auth, settings, metrics, epoch_txns_max: None }, &tree, Zxid(1));
+    let config =
+        PrepareConfig { auth: Arc::default(), settings: Arc::default(), metrics: Arc::default(), epoch_txns_max: None };
+    let mut preparer = TxnPreparer::new(config, &tree, Zxid(1));
     let mut names = Vec::new();
     for in_flight in [&["/a", "/a", "/a", "/a"][..], &["/b"]] {
         let prepare = |path: &&str| {

@@ -9,15 +9,16 @@ use crate::wire::proto::{Create, ErrorCode, OpCode, Request};
 #[must_use]
 pub fn refuse_unsafe_for_apache(op: OpCode, body: &[u8]) -> Option<ErrorCode> {
     match Request::decode(op, body) {
-        Ok((_, Request::Create(create))) => is_unsafe(&create).then_some(ErrorCode::BAD_ARGUMENTS),
+        Ok((_, Request::Create(create))) if is_unsafe(&create) => Some(ErrorCode::BAD_ARGUMENTS),
         Ok(_) => None,
         Err(_) => Some(ErrorCode::MARSHALLING),
     }
 }
 
 fn is_unsafe(create: &Create<'_>) -> bool {
-    let is_no_ttl = create.op == OpCode::CREATE_TTL && !create.mode().is_some_and(|mode| mode.ttl);
-    is_no_ttl || create.path.as_deref().is_some_and(is_quota_of_root)
+    let has_ttl_flag = create.mode().is_some_and(|mode| mode.ttl);
+    let lacks_ttl = create.op == OpCode::CREATE_TTL && !has_ttl_flag;
+    lacks_ttl || create.path.as_deref().is_some_and(is_quota_of_root)
 }
 
 #[cfg(test)]
@@ -32,7 +33,9 @@ mod tests {
         body.buffer(Some(b""));
         body.extend_from_slice(OPEN_ACL.as_bytes());
         body.int(flags);
-        ttl_ms.into_iter().for_each(|ttl_ms| body.long(ttl_ms));
+        if let Some(ttl_ms) = ttl_ms {
+            body.long(ttl_ms);
+        }
         body
     }
 

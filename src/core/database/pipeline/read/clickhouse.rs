@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-use super::{ReadContext, ReadResponse};
+use super::{ContentSize, ReadContext, ReadResponse};
 use crate::database::auth::PathAccess;
 use crate::database::pipeline::client_connection::ConnectionState;
 use crate::database::pipeline::early_refusal::log_too_large;
@@ -16,13 +16,13 @@ use crate::database::watch::WantedWatch;
 use crate::wire::jute::JuteWrite;
 use crate::wire::proto::{
     API_VERSION, API_VERSION_PATH, Check, ChildFilter, ErrorCode, FEATURE_FLAGS_PATH, Feature, List, ListRecursive,
-    ListSelection, MAX_REQUEST_SIZE_PATH, OpCode, Perms, Stat, feature_flags,
+    ListSelection, MAX_REQUEST_SIZE_PATH, OpCode, Perms, feature_flags,
 };
 
 /// The maximum size of a list that includes data or Stats, or is recursive, bytes. The database is locked while the response is
 /// encoded.
 pub(super) const LIST_BYTES_MAX: usize = 32 << 20;
-/// What the log says about it.
+/// What the log says about [`LIST_BYTES_MAX`].
 pub(super) const LIST_LIMIT: &str = "ClickHouse's recursive, filtered or detailed lists may have 32 MiB in one request";
 /// Bytes of an encoded Stat.
 const STAT_BYTES: usize = 68;
@@ -40,29 +40,36 @@ pub(super) struct Children<'a> {
 }
 
 impl Children<'_> {
-    /// Bytes of names and data, and how many names there are.
-    pub(super) fn size(&self) -> (usize, usize) {
-        let bytes = |(name, znode): &(Cow<'_, str>, ZnodeRef<'_>)| name.len() + self.extra_bytes(*znode);
-        (self.children.iter().map(bytes).sum(), self.children.len())
+    /// The number of names, and their bytes together with those of the requested data and Stats.
+    pub(super) fn size(&self) -> ContentSize {
+        let bytes = self.children.iter().map(|(name, znode)| name.len() + self.detail_bytes(*znode)).sum();
+        ContentSize { bytes, names: self.children.len() }
     }
 
-    fn extra_bytes(&self, znode: ZnodeRef<'_>) -> usize {
-        let data = if self.with_data { znode.data().map_or(0, <[u8]>::len) + 4 } else { 0 };
-        data + if self.with_stat { STAT_BYTES } else { 0 }
+    fn detail_bytes(&self, znode: ZnodeRef<'_>) -> usize {
+        let data_bytes = if self.with_data { znode.data().map_or(0, <[u8]>::len) + 4 } else { 0 };
+        let stat_bytes = if self.with_stat { STAT_BYTES } else { 0 };
+        data_bytes + stat_bytes
     }
 
-    /// Returns how many bytes the names have.
+    /// Appends the response. Returns how many bytes the names have.
     pub(super) fn encode(&self, out: &mut Vec<u8>) -> usize {
         out.length(self.children.len());
-        self.children.iter().for_each(|(name, _)| out.ustring(name));
+        for (name, _) in &self.children {
+            out.ustring(name);
+        }
         self.parent.stat().encode(out);
         if self.op != OpCode::FILTERED_LIST {
             let with_stat = if self.with_stat { &*self.children } else { &[] };
             out.length(with_stat.len());
-            with_stat.iter().for_each(|(_, znode)| znode.stat().encode(out));
+            for (_, znode) in with_stat {
+                znode.stat().encode(out);
+            }
             let with_data = if self.with_data { &*self.children } else { &[] };
             out.length(with_data.len());
-            with_data.iter().for_each(|(_, znode)| out.buffer(znode.data()));
+            for (_, znode) in with_data {
+                out.buffer(znode.data());
+            }
         }
         if self.op == OpCode::LIST_WITH_OPTIONS {
             out.boolean(self.has_more);
@@ -76,7 +83,12 @@ impl<'a> ReadContext<'a> {
     /// ClickHouse's form from now on, where that differs from Apache's.
     #[inline]
     pub(super) fn system_znode(&self, state: &mut ConnectionState, path: &str) -> Option<Vec<u8>> {
-        if !path.starts_with("/keeper/") || !(self.sets_watches || state.is_clickhouse) {
+        if !path.starts_with("/keeper/") {
+            return None;
+        }
+        // The form of the responses must not change in the middle of a multiRead.
+        let is_in_multi_read = !self.sets_watches;
+        if is_in_multi_read && !state.is_clickhouse {
             return None;
         }
         let data = match path {
@@ -85,14 +97,17 @@ impl<'a> ReadContext<'a> {
             MAX_REQUEST_SIZE_PATH => self.database.limits().request_bytes_max.to_string().into(),
             _ => return None,
         };
-        state.is_clickhouse |= path != MAX_REQUEST_SIZE_PATH;
-        self.database.tree().find(path).is_none().then_some(data)
+        if path != MAX_REQUEST_SIZE_PATH {
+            state.is_clickhouse = true;
+        }
+        if self.database.tree().find(path).is_some() { None } else { Some(data) }
     }
 
     fn features(&self) -> impl Iterator<Item = Feature> {
         let writes: &[_] = if self.database.leader_knows_clickhouse() { &Feature::WRITES } else { &[] };
         let has_ttl = self.database.tree().options().ttl_encoding != TtlEncoding::None;
-        Feature::READS.iter().chain(writes).copied().chain(has_ttl.then_some(Feature::CreateTtl))
+        let ttl: &[_] = if has_ttl { &[Feature::CreateTtl] } else { &[] };
+        Feature::READS.iter().chain(writes).chain(ttl).copied()
     }
 
     /// Answers filteredList, listWithStatsAndData or listWithOptions.
@@ -107,12 +122,14 @@ impl<'a> ReadContext<'a> {
             return Ok(ReadResponse::ChildrenAndStat(parent));
         }
         let znodes_max = if znodes_max == 0 { usize::MAX } else { znodes_max as usize };
-        let (mut children, mut has_more) = (Vec::new(), false);
+        let mut children = Vec::new();
+        let mut has_more = false;
         let mut find = |name: Cow<'a, str>, znode: ZnodeRef<'a>| {
             if !passes(list.filter, znode) {
                 return ControlFlow::Continue(());
             }
             has_more = children.len() >= znodes_max;
+            // A random choice has to be made among all of them.
             if has_more && !shuffle {
                 return ControlFlow::Break(());
             }
@@ -120,23 +137,17 @@ impl<'a> ReadContext<'a> {
             ControlFlow::Continue(())
         };
         if recursive {
-            let above = if list.path == "/" { 1 } else { list.path.len() + 1 };
-            self.visit_below(state, &list.path, parent, |path, znode| find(path[above..].to_owned().into(), znode))?;
+            let prefix_length = if list.path == "/" { 1 } else { list.path.len() + 1 };
+            self.visit_below(state, &list.path, parent, |path, znode| {
+                find(path[prefix_length..].to_owned().into(), znode)
+            })?;
         } else {
             let _stopped = parent.listed_znodes().try_for_each(|(name, znode)| find(name.into(), znode));
         }
         // The names of children are not secret, but their kind, Stat and data are.
         let tells_more = list.filter != ChildFilter::All || list.with_stat || list.with_data;
-        if tells_more && !children.iter().all(|(_, znode)| self.is_allowed(*znode, Perms::READ)) {
-            return Err(ErrorCode::NO_AUTH);
-        }
-        if tells_more && !recursive && !self.database.auth().confinement.is_empty() {
-            let mut path = format!("{}/", list.path.trim_end_matches('/'));
-            let end = path.len();
-            for (name, _) in &children {
-                path.replace_range(end.., name);
-                self.check_path(state, &path, PathAccess::Read)?;
-            }
+        if tells_more {
+            self.check_children_are_readable(state, list, &children)?;
         }
         if shuffle {
             // Each request of a client gets a different order.
@@ -144,14 +155,37 @@ impl<'a> ReadContext<'a> {
             fastrand::Rng::with_seed(seed).shuffle(&mut children);
             children.truncate(znodes_max);
         }
-        let (with_stat, with_data) = (list.with_stat, list.with_data);
+        let List { with_stat, with_data, .. } = *list;
         let children = Children { op: list.op, parent, children, has_more, with_stat, with_data };
-        if (with_stat || with_data) && children.size().0 > LIST_BYTES_MAX {
-            log_too_large(self.database.overload(), &list.path, children.size().0, LIST_LIMIT);
+        if (with_stat || with_data) && children.size().bytes > LIST_BYTES_MAX {
+            log_too_large(self.database.overload(), &list.path, children.size().bytes, LIST_LIMIT);
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         self.try_watch(state, list.watch, WantedWatch::Child, &list.path)?;
         Ok(ReadResponse::List(children))
+    }
+
+    /// Checks that the ACLs and the rules of applications let the client read each of the `children` that `list` has found.
+    fn check_children_are_readable(
+        &self,
+        state: &mut ConnectionState,
+        list: &List<'_>,
+        children: &[(Cow<'a, str>, ZnodeRef<'a>)],
+    ) -> Result<(), ErrorCode> {
+        for (_, znode) in children {
+            self.check_read(*znode)?;
+        }
+        // `visit_below` has checked the paths of a recursive list.
+        if list.selection.recursive || self.database.auth().confinement.is_empty() {
+            return Ok(());
+        }
+        let mut path = format!("{}/", list.path.trim_end_matches('/'));
+        let prefix_length = path.len();
+        for (name, _) in children {
+            path.replace_range(prefix_length.., name);
+            self.check_path(state, &path, PathAccess::Read)?;
+        }
+        Ok(())
     }
 
     /// Answers listRecursive: the paths below a znode.
@@ -209,8 +243,12 @@ impl<'a> ReadContext<'a> {
     pub(super) fn check(&self, state: &mut ConnectionState, check: &Check<'_>) -> Result<ReadResponse<'a>, ErrorCode> {
         self.check_path(state, check.path.as_deref().unwrap_or_default(), PathAccess::Exists)?;
         let znode = check.path.as_deref().and_then(|path| self.database.tree().find(path));
-        znode.map_or(Ok(()), |znode| self.check_read(znode))?;
-        check.verify(znode.map(ZnodeRef::stat).as_ref()).map(|()| ReadResponse::Nothing)
+        if let Some(znode) = znode {
+            self.check_read(znode)?;
+        }
+        let stat = znode.map(ZnodeRef::stat);
+        check.verify(stat.as_ref())?;
+        Ok(ReadResponse::Nothing)
     }
 }
 
@@ -226,12 +264,4 @@ fn passes(filter: ChildFilter, znode: ZnodeRef<'_>) -> bool {
         ChildFilter::Persistent => !is_ephemeral,
         ChildFilter::Ephemeral => is_ephemeral,
     }
-}
-
-/// Appends the data and the Stat of a znode that is not in the tree.
-pub(super) fn put_system_znode(data: &[u8], with_data: bool, out: &mut Vec<u8>) {
-    if with_data {
-        out.buffer(Some(data));
-    }
-    Stat { data_length: data.len() as i32, ..Stat::default() }.encode(out);
 }

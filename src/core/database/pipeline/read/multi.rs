@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::shared::{EncodedResult, expected_response_bytes, record_key};
-use super::{ReadContext, ReadResponse, clickhouse, reply};
-use crate::database::pipeline::client_connection::{ClientConnection, ConnectionState, OutputPiece, ReadRequest};
+use super::{PartResult, ReadContext, ReadResponse, clickhouse, reply};
+use crate::database::pipeline::client_connection::{ClientConnection, ConnectionState, OutputChunk, ReadRequest};
 use crate::database::pipeline::database::Database;
 use crate::database::pipeline::early_refusal::{CHECKS_LIMIT, are_too_many_checks, log_too_large};
 use crate::database::pipeline::trace::TracedRequest;
@@ -25,12 +25,14 @@ pub(super) const RESULT_BYTES: usize = 100;
 pub(in crate::database::pipeline) const SLICE_BYTES: usize = 2 << 20;
 /// Listing one child takes as long as encoding this many bytes of data: the name is looked up and sorted into Apache's order.
 const NAME_BYTES: usize = 128;
-/// The same for ClickHouse's own lists, which are not sorted.
+/// Listing one child takes as long as encoding this many bytes of data in ClickHouse's own lists, which are not sorted.
 const CLICKHOUSE_NAME_BYTES: usize = 16;
 /// A list begins again whenever its number of buckets changes. After this many slices the names are sorted at once.
 const LIST_SLICES_MAX: usize = 1000;
 /// The response may always have this many bytes, or `jute.maxbuffer`.
 const RESPONSE_BYTES_MIN: usize = 8 << 20;
+/// The response never has more bytes, whatever the settings say.
+const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
 /// What happens to a read that needs more than a slice.
 pub(in crate::database::pipeline) enum IfLong<'a> {
@@ -44,17 +46,27 @@ pub(in crate::database::pipeline) enum IfLong<'a> {
     Skip,
 }
 
-/// The results that are encoded ahead, each with the Stat that its znode had.
+/// The results of a multiRead that are encoded ahead.
 #[derive(Debug, Default)]
 pub(in crate::database::pipeline) struct EncodedResults {
-    results: HashMap<(ZnodeId, OpCode), (Stat, EncodedResult)>,
+    results: HashMap<(ZnodeId, OpCode), KeptResult>,
     /// The number of parts that were looked at.
     parts: usize,
+    /// The size of the encoded results.
     bytes: usize,
-    /// The work so far, in bytes of data: for results that can be kept, and for the others.
+    /// The work so far for results that can be kept, in bytes of data.
     work: usize,
+    /// The work so far for results that cannot be kept, in bytes of data. All of it is done under one lock.
     unsliced_work: usize,
+    /// The number of slices that were spent on long lists of children.
     list_slices: usize,
+}
+
+/// A result that holds as long as its znode has this Stat.
+#[derive(Debug)]
+struct KeptResult {
+    stat: Stat,
+    result: EncodedResult,
 }
 
 impl EncodedResults {
@@ -73,7 +85,9 @@ impl EncodedResults {
             Err(_) => return true,
         };
         let until = self.work + SLICE_BYTES;
-        while let Some(read) = reads.get(self.parts).filter(|_| self.work < until) {
+        while self.work < until
+            && let Some(read) = reads.get(self.parts)
+        {
             if self.extends_list(&reader, read) {
                 return false;
             }
@@ -87,10 +101,12 @@ impl EncodedResults {
 
     /// Works on a long list of children. Returns whether that needs another slice.
     fn extends_list(&mut self, reader: &ReadContext<'_>, read: &Request<'_>) -> bool {
-        reader.long_list(read).is_some_and(|parent| {
-            self.list_slices += 1;
-            self.list_slices < LIST_SLICES_MAX && reader.database.prepare_list(parent) == ListState::Growing
-        })
+        let Some(parent) = reader.long_list(read) else { return false };
+        self.list_slices += 1;
+        if self.list_slices >= LIST_SLICES_MAX {
+            return false;
+        }
+        reader.database.prepare_list(parent) == ListState::Growing
     }
 }
 
@@ -99,63 +115,88 @@ impl EncodedResults {
 pub(super) fn answer(
     reader: &ReadContext<'_>,
     state: &mut ConnectionState,
-    (request, reads): (&ReadRequest<'_>, &[Request<'_>]),
+    request: &ReadRequest<'_>,
+    reads: &[Request<'_>],
     now: Instant,
     if_long: IfLong<'_>,
 ) -> bool {
     let ReadContext { database, connection, .. } = *reader;
-    let is_traced = database.tracer().is_on();
-    let traced = is_traced.then(|| TracedRequest::of_read(database, (connection, state.session()), request, now));
-    let refuse = |state: &mut ConnectionState, error| {
-        traced.iter().for_each(|traced| traced.refused(request.body, error));
-        reply(database, connection, state, request, now, Err(error))
+    let traced = if database.tracer().is_on() {
+        Some(TracedRequest::of_read(database, connection, state.session(), request, now))
+    } else {
+        None
     };
-    let is_apaches = |read: &Request<'_>| matches!(read, Request::GetData(_) | Request::GetChildren(_));
-    if are_too_many_checks(reads.len(), request.identities) {
-        log_too_large(database.overload(), first_path(reads), reads.len(), CHECKS_LIMIT);
-        refuse(state, ErrorCode::BAD_ARGUMENTS);
-        return true;
-    }
-    if database.settings().memory.multi_read_ops_max.is_some_and(|max| reads.len() > max) {
-        log_too_large(
-            database.overload(),
-            first_path(reads),
-            reads.len(),
-            "multiRead.maxOps limits the operations in a multiRead",
-        );
-        refuse(state, ErrorCode::BAD_ARGUMENTS);
-        return true;
-    }
-    if !(state.is_clickhouse || reads.iter().all(is_apaches)) {
-        refuse(state, ErrorCode::MARSHALLING);
-        return true;
-    }
-    let mut none = EncodedResults::default();
-    let encoded = match if_long {
-        IfLong::Finish(encoded) => encoded,
-        _ if reader.shares_responses()
-            && expected_response_bytes(database, OpCode::MULTI_READ, request.body) <= SLICE_BYTES =>
-        {
-            &mut none
+    let refuse = |state: &mut ConnectionState, error| {
+        if let Some(traced) = &traced {
+            traced.refused(request.body, error);
         }
-        IfLong::Defer | IfLong::Answer | IfLong::Skip => match reader.short_results(state, reads, traced.as_ref()) {
-            Some(results) => {
+        reply(database, connection, state, request, now, Err(error));
+    };
+    if let Err(error) = check_parts(reader, state, reads) {
+        refuse(state, error);
+        return true;
+    }
+    let may_defer = matches!(if_long, IfLong::Defer);
+    let mut nothing_ahead = EncodedResults::default();
+    let encoded = if let IfLong::Finish(encoded) = if_long {
+        encoded
+    } else {
+        // Only `long_results` shares results with other clients, so it also gets a short multiRead while memory is tight.
+        let is_shared = reader.shares_responses()
+            && expected_response_bytes(database, OpCode::MULTI_READ, request.body) <= SLICE_BYTES;
+        if !is_shared {
+            if let Some(results) = reader.short_results(state, reads, traced.as_ref()) {
                 reply(database, connection, state, request, now, Ok(results));
                 return true;
             }
-            None if matches!(if_long, IfLong::Defer) => return false,
-            None => &mut none,
-        },
+            if may_defer {
+                return false;
+            }
+        }
+        &mut nothing_ahead
     };
     match reader.long_results(state, reads, encoded, traced.as_ref()) {
-        Ok(pieces) => {
+        Ok(chunks) => {
             let header = ReplyHeader { xid: request.header.xid, zxid: database.last_zxid(), error: ErrorCode::OK };
-            let times = (OpCode::MULTI_READ, request.received_at, now);
-            state.push_reply_in_pieces(connection.statistics(), times, header, pieces);
+            state.push_reply_in_chunks(connection.statistics(), request.times(now), header, chunks);
         }
         Err(error) => refuse(state, error),
     }
     true
+}
+
+/// Refuses a multiRead that has too many parts, or parts that this client may not put into one.
+fn check_parts(reader: &ReadContext<'_>, state: &ConnectionState, reads: &[Request<'_>]) -> Result<(), ErrorCode> {
+    let too_large = |limit| {
+        log_too_large(reader.database.overload(), first_path(reads), reads.len(), limit);
+        Err(ErrorCode::BAD_ARGUMENTS)
+    };
+    if are_too_many_checks(reads.len(), reader.identities) {
+        return too_large(CHECKS_LIMIT);
+    }
+    if reader.database.settings().memory.multi_read_ops_max.is_some_and(|max| reads.len() > max) {
+        return too_large("multiRead.maxOps limits the operations in a multiRead");
+    }
+    let apache_allows = |read: &Request<'_>| matches!(read, Request::GetData(_) | Request::GetChildren(_));
+    if state.is_clickhouse || reads.iter().all(apache_allows) { Ok(()) } else { Err(ErrorCode::MARSHALLING) }
+}
+
+impl PartResult<'_> {
+    /// The bytes of data or names in the result, or its error.
+    fn outcome(&self) -> Result<usize, ErrorCode> {
+        match self.result {
+            Ok(_) => Ok(self.content_bytes),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// The bytes of data or names in an encoded result, or its error.
+fn outcome_of(result: &Result<EncodedResult, ErrorCode>) -> Result<usize, ErrorCode> {
+    match result {
+        Ok(encoded) => Ok(encoded.content_bytes),
+        Err(error) => Err(*error),
+    }
 }
 
 fn first_path<'a>(reads: &'a [Request<'_>]) -> &'a str {
@@ -170,7 +211,8 @@ impl<'a> ReadContext<'a> {
         reads: &[Request<'_>],
         traced: Option<&TracedRequest<'_>>,
     ) -> Option<ReadResponse<'a>> {
-        let (mut total, mut work) = (0, 0);
+        let mut total = 0;
+        let mut work = 0;
         let mut payload = 0;
         let mut results = Vec::with_capacity(reads.len());
         for read in reads {
@@ -178,75 +220,99 @@ impl<'a> ReadContext<'a> {
                 return None;
             }
             let result = self.answer(state, read);
-            let (bytes, names) = result.as_ref().map_or((0, 0), ReadResponse::size);
-            total += bytes + 4 * names + RESULT_BYTES;
-            work += bytes + NAME_BYTES * names;
-            payload += bytes;
+            let size = result.as_ref().map(ReadResponse::size).unwrap_or_default();
+            total += size.encoded_bytes();
+            work += size.bytes + NAME_BYTES * size.names;
+            payload += size.bytes;
             // `long_results` refuses a response that is too large.
             if work > SLICE_BYTES || self.exceeds_configured_size(payload) {
                 return None;
             }
-            results.push((result_op(read), result, bytes));
+            results.push(PartResult { op: result_op(read), result, content_bytes: size.bytes });
         }
-        for (read, (_, result, bytes)) in reads.iter().zip(&mut results) {
-            if let Err(error) = self.complete(state, read, result.as_ref().map(|_| *bytes).map_err(|error| *error)) {
-                *result = Err(error);
+        // Only now is it certain that the request is not deferred, so that it may set watches and be counted.
+        for (read, part) in reads.iter().zip(&mut results) {
+            if let Err(error) = self.complete(state, read, part.outcome()) {
+                part.result = Err(error);
             }
             if let Some(traced) = traced {
-                traced.read(read, result.as_ref().map(|_| *bytes).map_err(|error| *error));
+                traced.read(read, part.outcome());
             }
         }
         Some(ReadResponse::Results { results, bytes: total, is_clickhouse: state.is_clickhouse })
     }
 
-    /// `payload`: the bytes of data and names in the results so far.
+    /// Whether results with `payload` bytes of data and names exceed `multiRead.maxResponseBytes`.
     fn exceeds_configured_size(&self, payload: usize) -> bool {
         self.database.settings().memory.multi_read_bytes_max.is_some_and(|max| payload > max)
     }
 
-    /// The record of the response, in pieces.
+    /// The record of the response, in chunks.
     fn long_results(
         &self,
         state: &mut ConnectionState,
         reads: &[Request<'_>],
         encoded: &mut EncodedResults,
         traced: Option<&TracedRequest<'_>>,
-    ) -> Result<Vec<OutputPiece>, ErrorCode> {
-        let (mut results, mut total) = (Vec::with_capacity(reads.len()), 0);
-        let mut payload = 0;
-        for read in reads {
-            let result = self.encoded(state, read, encoded);
-            total += result.as_ref().map_or(0, |(bytes, _)| bytes.len());
-            payload += result.as_ref().map_or(0, |(_, payload)| *payload);
-            let (size, limit) = if self.exceeds_configured_size(payload) {
-                (payload, "multiRead.maxResponseBytes limits the response to a multiRead")
-            } else if total > self.response_bytes_max() {
-                (total, "the response to a multiRead may have three quarters of unreadAnswersMaxBytes")
-            } else if encoded.unsliced_work > clickhouse::LIST_BYTES_MAX {
-                (encoded.unsliced_work, clickhouse::LIST_LIMIT)
-            } else {
-                results.push(result);
-                continue;
-            };
-            log_too_large(self.database.overload(), read.read_path().unwrap_or_else(|| first_path(reads)), size, limit);
-            return Err(ErrorCode::BAD_ARGUMENTS);
-        }
-        let (mut pieces, mut between) = (Vec::with_capacity(2 * reads.len() + 1), Vec::new());
-        for (read, result) in reads.iter().zip(results) {
-            let completed =
-                self.complete(state, read, result.as_ref().map(|(_, bytes)| *bytes).map_err(|error| *error));
-            let result = completed.and(result);
+    ) -> Result<Vec<OutputChunk>, ErrorCode> {
+        let results = self.encode_all(state, reads, encoded)?;
+        let mut chunks = Vec::with_capacity(2 * reads.len() + 1);
+        // The headers and errors since the last successful result.
+        let mut between = Vec::new();
+        for (read, mut result) in reads.iter().zip(results) {
+            if let Err(error) = self.complete(state, read, outcome_of(&result)) {
+                result = Err(error);
+            }
             if let Some(traced) = traced {
-                traced.read(read, result.as_ref().map(|(_, bytes)| *bytes).map_err(|error| *error));
+                traced.read(read, outcome_of(&result));
             }
             put_result_header(result_op(read), result.as_ref().err().copied(), state.is_clickhouse, &mut between);
-            if let Ok((bytes, _)) = result {
-                pieces.extend([std::mem::take(&mut between).into(), bytes]);
+            if let Ok(result) = result {
+                chunks.push(std::mem::take(&mut between).into());
+                chunks.push(result.record);
             }
         }
         MultiHeader::END.encode(&mut between);
-        pieces.push(between.into());
-        Ok(pieces)
+        chunks.push(between.into());
+        Ok(chunks)
+    }
+
+    /// The results of all parts. It fails as soon as they exceed a limit together.
+    fn encode_all(
+        &self,
+        state: &mut ConnectionState,
+        reads: &[Request<'_>],
+        encoded: &mut EncodedResults,
+    ) -> Result<Vec<Result<EncodedResult, ErrorCode>>, ErrorCode> {
+        let mut results = Vec::with_capacity(reads.len());
+        let mut total = 0;
+        let mut payload = 0;
+        for read in reads {
+            let result = self.encoded(state, read, encoded);
+            if let Ok(result) = &result {
+                total += result.record.len();
+                payload += result.content_bytes;
+            }
+            let too_large = |size, limit| {
+                let path = read.read_path().unwrap_or_else(|| first_path(reads));
+                log_too_large(self.database.overload(), path, size, limit);
+                Err(ErrorCode::BAD_ARGUMENTS)
+            };
+            if self.exceeds_configured_size(payload) {
+                return too_large(payload, "multiRead.maxResponseBytes limits the response to a multiRead");
+            }
+            if total > self.response_bytes_max() {
+                return too_large(
+                    total,
+                    "the response to a multiRead may have three quarters of unreadAnswersMaxBytes",
+                );
+            }
+            if encoded.unsliced_work > clickhouse::LIST_BYTES_MAX {
+                return too_large(encoded.unsliced_work, clickhouse::LIST_LIMIT);
+            }
+            results.push(result);
+        }
+        Ok(results)
     }
 
     /// The result of one part: as it was encoded ahead, if that still holds.
@@ -257,26 +323,25 @@ impl<'a> ReadContext<'a> {
         encoded: &mut EncodedResults,
     ) -> Result<EncodedResult, ErrorCode> {
         encoded.work += RESULT_BYTES;
-        let record = record_key(self.database, read);
-        let key = record
-            .map(|key| self.readable(state, key.path).map(|znode| ((znode.id(), key.op), key.stat)))
-            .transpose()?;
-        if let Some((key, stat)) = key
-            && let Some((_, result)) = encoded.results.get(&key).filter(|(then, _)| *then == stat)
+        let Some(key) = record_key(self.database, read) else {
+            let response = self.answer(state, read)?;
+            let size = response.size();
+            encoded.unsliced_work += size.bytes + CLICKHOUSE_NAME_BYTES * size.names;
+            return Ok(self.encode_once(None, response));
+        };
+        // The client may have lost its permission since the result was encoded.
+        let znode = self.readable(state, key.path)?;
+        if let Some(kept) = encoded.results.get(&(znode.id(), key.op))
+            && kept.stat == key.stat
         {
-            return Ok(result.clone());
+            return Ok(kept.result.clone());
         }
         let response = self.answer(state, read)?;
-        let (bytes, names) = response.size();
-        let result = self.encode_once(record.as_ref(), response);
-        match key {
-            Some((key, stat)) => {
-                encoded.work += bytes + NAME_BYTES * names;
-                encoded.bytes += result.0.len();
-                encoded.results.insert(key, (stat, result.clone()));
-            }
-            None => encoded.unsliced_work += bytes + CLICKHOUSE_NAME_BYTES * names,
-        }
+        let size = response.size();
+        let result = self.encode_once(Some(&key), response);
+        encoded.work += size.bytes + NAME_BYTES * size.names;
+        encoded.bytes += result.record.len();
+        encoded.results.insert((znode.id(), key.op), KeptResult { stat: key.stat, result: result.clone() });
         Ok(result)
     }
 
@@ -291,20 +356,23 @@ impl<'a> ReadContext<'a> {
         if let Ok(bytes) = result {
             self.database.namespaces().count_read(path, bytes, &mut state.read);
         }
+        if !state.is_clickhouse {
+            return Ok(());
+        }
         let kind = match (read, result) {
-            _ if !state.is_clickhouse => return Ok(()),
             (Request::Exists(read), Err(ErrorCode::NO_NODE)) if read.watch => WantedWatch::Creation,
             (Request::Exists(read) | Request::GetData(read), Ok(_)) if read.watch => WantedWatch::Data,
             (Request::GetChildren(read) | Request::GetChildren2(read), Ok(_)) if read.watch => WantedWatch::Child,
             (Request::List(List { watch: true, .. }), Ok(_)) => WantedWatch::Child,
             (_, _) => return Ok(()),
         };
-        ReadContext { sets_watches: true, ..*self }.try_watch(state, true, kind, path)
+        self.watch(state, kind, path)
     }
 
     fn response_bytes_max(&self) -> usize {
         let affordable = self.connection.statistics().unread.response_bytes_max();
-        affordable.max(RESPONSE_BYTES_MIN).max(self.database.limits().request_bytes_max).min(1 << 30)
+        let always_allowed = RESPONSE_BYTES_MIN.max(self.database.limits().request_bytes_max);
+        affordable.max(always_allowed).min(RESPONSE_BYTES_MAX)
     }
 }
 
@@ -314,11 +382,14 @@ pub(super) fn put_result_header(op: OpCode, error: Option<ErrorCode>, is_clickho
         None => MultiHeader { op, done: false, error: 0 }.encode(out),
         // ClickHouse expects a response of the type that fits the request.
         Some(error) if is_clickhouse => MultiHeader { op, done: false, error: error.0 }.encode(out),
-        Some(error) => {
-            MultiHeader { op: OpCode::ERROR, done: false, error: error.0 }.encode(out);
-            out.int(error.0);
-        }
+        Some(error) => put_apache_error(error, out),
     }
+}
+
+/// Appends a failed part in the form that Apache's clients expect.
+pub(super) fn put_apache_error(error: ErrorCode, out: &mut Vec<u8>) {
+    MultiHeader { op: OpCode::ERROR, done: false, error: error.0 }.encode(out);
+    out.int(error.0);
 }
 
 /// The op code under which a part of a multiRead is answered.

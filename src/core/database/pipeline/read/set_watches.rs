@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::ReadContext;
+use super::{IfLong, ReadContext};
 use crate::database::auth::PathAccess;
 use crate::database::pipeline::Database;
-use crate::database::pipeline::activity::cut;
+use crate::database::pipeline::activity::abbreviate;
 use crate::database::pipeline::client_connection::{ConnectionState, ReadRequest};
-use crate::database::tree::{ChangedZnode, MissedEvent, NetChanges, StoredStat};
+use crate::database::tree::{ChangedZnode, MissedEvent, NetChanges, ZnodeRef};
 use crate::database::watch::WantedWatch::{self, Child, Creation, Data, Lasting};
 use crate::metrics::ClientLimit;
 use crate::time::Instant;
@@ -18,22 +18,43 @@ use crate::wire::proto::{AclBytes, EventType, OpCode, Perms, Request, SetWatches
 
 /// The txn after which the persistent watches of a request can have missed changes; `None` if they do not catch up.
 fn missed_since(database: &Database, state: &ConnectionState, wanted: &SetWatches<'_>, now: Instant) -> Option<Zxid> {
-    let has_watches = !(wanted.persistent.is_empty() && wanted.persistent_recursive.is_empty());
-    (database.settings().watches_catch_up && has_watches && wanted.relative_zxid > Zxid::ZERO).then(|| {
-        let timeout = database.sessions().get(&state.session()).copied().unwrap_or_default().max(state.timeout());
+    let has_watches = !wanted.persistent.is_empty() || !wanted.persistent_recursive.is_empty();
+    if !database.settings().watches_catch_up || !has_watches || wanted.relative_zxid <= Zxid::ZERO {
+        return None;
+    }
+    let logged_timeout = database.sessions().get(&state.session()).copied().unwrap_or_default();
+    let timeout = logged_timeout.max(state.timeout());
+    let session_start = match state.heartbeat().and_then(|heartbeat| heartbeat.local_start()) {
+        Some(start) => start,
         // A local session that was upgraded is older than its txn.
-        let unknown = database.settings().quorum.local_sessions.then_some(Zxid::ZERO);
-        let start = state.heartbeat().and_then(|heartbeat| heartbeat.local_start()).or(unknown);
-        database.timeline.missed_since(wanted.relative_zxid, (state.session(), start), timeout.duration(), now)
-    })
+        None if database.settings().quorum.local_sessions => Zxid::ZERO,
+        None => database.timeline.session_start(state.session()).unwrap_or_default(),
+    };
+    Some(database.timeline.missed_since(wanted.relative_zxid, session_start, timeout.duration(), now))
+}
+
+/// The event that a one-shot watch has missed, if its client has seen the txns up to `seen`.
+fn missed_event(kind: WantedWatch, znode: Option<ZnodeRef<'_>>, seen: Zxid) -> Option<EventType> {
+    let Some(znode) = znode else {
+        return if kind == Creation { None } else { Some(EventType::Deleted) };
+    };
+    let stat = znode.stored_stat();
+    match kind {
+        Data if stat.mzxid > seen.0 => Some(EventType::DataChanged),
+        Child if stat.pzxid > seen.0 => Some(EventType::ChildrenChanged),
+        Data | Child => None,
+        Creation | Lasting { .. } => Some(EventType::Created),
+    }
 }
 
 /// Whether a request restores persistent watches that have missed many changes.
 pub(crate) fn restores_much(database: &Database, state: &ConnectionState, request: &ReadRequest<'_>) -> bool {
-    let decoded = (request.header.op == OpCode::SET_WATCHES2).then(|| Request::decode(request.header.op, request.body));
-    let Some(Ok((_, Request::SetWatches(wanted)))) = decoded else { return false };
-    let since = missed_since(database, state, &wanted, request.received_at);
-    since.is_some_and(|since| !database.tree().has_few_changes(&wanted, since))
+    if request.header.op != OpCode::SET_WATCHES2 {
+        return false;
+    }
+    let Ok((_, Request::SetWatches(wanted))) = Request::decode(request.header.op, request.body) else { return false };
+    let Some(since) = missed_since(database, state, &wanted, request.received_at) else { return false };
+    !database.tree().has_few_changes(&wanted, since)
 }
 
 impl ReadContext<'_> {
@@ -45,36 +66,51 @@ impl ReadContext<'_> {
         state: &mut ConnectionState,
         wanted: &SetWatches<'_>,
         now: Instant,
-        hurries: bool,
+        if_long: &IfLong<'_>,
     ) {
-        let (database, tree) = (self.database, self.database.tree());
-        let restore =
-            |state: &mut _, path, kind| database.watch(self.connection, state, |all, id| all.set(path, id, kind));
-        let missed = |kind: WantedWatch, stat: StoredStat| match kind {
-            Data => (stat.mzxid > wanted.relative_zxid.0).then_some(EventType::DataChanged),
-            Child => (stat.pzxid > wanted.relative_zxid.0).then_some(EventType::ChildrenChanged),
-            Creation | Lasting { .. } => Some(EventType::Created),
-        };
-        database.note_excess_watches();
+        self.database.note_excess_watches();
         for (paths, kind) in [(&wanted.data, Data), (&wanted.exist, Creation), (&wanted.child, Child)] {
-            for (path, znode) in paths.iter().map(|path| (path, tree.find(path))) {
-                let deleted = (kind != Creation).then_some(EventType::Deleted);
-                match znode.map_or(deleted, |znode| missed(kind, znode.stored_stat())) {
-                    None => restore(state, path, kind),
-                    Some(_) if znode.is_some_and(|znode| !self.is_allowed(znode, Perms::READ)) => {}
-                    Some(event) if self.check_path(state, path, PathAccess::of_event(event)).is_err() => {}
-                    Some(event) => self.send_event(state, Zxid(-1), event, path),
-                }
+            for path in paths {
+                self.restore_or_trigger(state, path, kind, wanted.relative_zxid);
             }
         }
         for (paths, mode) in [(&wanted.persistent, Persistent), (&wanted.persistent_recursive, PersistentRecursive)] {
-            paths.iter().for_each(|path| restore(state, path, Lasting { mode, is_absent: tree.find(path).is_none() }));
+            for path in paths {
+                let is_absent = self.database.tree().find(path).is_none();
+                self.restore(state, path, Lasting { mode, is_absent });
+            }
         }
-        let Some(since) = missed_since(database, state, wanted, now) else { return };
-        if (hurries || !self.catch_up(state, wanted, since)) && database.overload().reach(ClientLimit::Replay) {
-            let path = wanted.persistent_recursive.iter().chain(&wanted.persistent).next().map(|path| cut(path));
-            let reason =
-                if hurries { "too many clients are catching up" } else { "this server cannot replay them all" };
+        let Some(since) = missed_since(self.database, state, wanted, now) else { return };
+        if matches!(if_long, IfLong::Skip) {
+            self.log_incomplete_replay(state, wanted, "too many clients are catching up");
+            return;
+        }
+        let is_complete = self.catch_up(state, wanted, since);
+        if !is_complete {
+            self.log_incomplete_replay(state, wanted, "this server cannot replay them all");
+        }
+    }
+
+    /// Sets a one-shot watch again, unless its znode has changed after the txn `seen`. That uses the watch up.
+    fn restore_or_trigger(&self, state: &mut ConnectionState, path: &str, kind: WantedWatch, seen: Zxid) {
+        let znode = self.database.tree().find(path);
+        let Some(event) = missed_event(kind, znode, seen) else {
+            self.restore(state, path, kind);
+            return;
+        };
+        let may_read = znode.is_none_or(|znode| self.is_allowed(znode, Perms::READ));
+        if may_read && self.check_path(state, path, PathAccess::of_event(event)).is_ok() {
+            self.send_event(state, Zxid(-1), event, path);
+        }
+    }
+
+    fn restore(&self, state: &mut ConnectionState, path: &str, kind: WantedWatch) {
+        self.database.watch(self.connection, state, |watches, id| watches.set(path, id, kind));
+    }
+
+    fn log_incomplete_replay(&self, state: &ConnectionState, wanted: &SetWatches<'_>, reason: &str) {
+        if self.database.overload().reach(ClientLimit::Replay) {
+            let path = wanted.persistent_recursive.iter().chain(&wanted.persistent).next().map(|path| abbreviate(path));
             warn!(
                 client = %self.connection.address(), session = %state.session(), path, since = %wanted.relative_zxid, reason,
                 "a client's persistent watches may have missed changes"
@@ -84,30 +120,54 @@ impl ReadContext<'_> {
 
     /// Sends what watching would have told the client. Returns whether that was all.
     fn catch_up(&self, state: &mut ConnectionState, wanted: &SetWatches<'_>, since: Zxid) -> bool {
-        let (tree, auth, mut is_sure) = (self.database.tree(), self.database.auth(), true);
+        let tree = self.database.tree();
+        let auth = self.database.auth();
         let could_read = |acl| auth.allows(AclBytes::from_valid_bytes(acl), Perms(0), Perms::READ, self.identities);
-        let named: BTreeSet<_> = wanted.persistent_recursive.iter().chain(&wanted.persistent).map(|at| &**at).collect();
-        let can_list = |path: &str| {
-            let lists = path::ancestors(path).zip(std::iter::once(path).chain(path::ancestors(path)));
-            let mut parents = lists.take_while(|(_, child)| !named.contains(child)).map(|(at, _)| tree.find(at));
-            parents.all(|parent| parent.is_some_and(|parent| self.is_allowed(parent, Perms::READ)))
-        };
-        let NetChanges { mut events, is_complete } = tree.net_changes(wanted, since, |missed| match missed.znode {
-            _ if auth.hides(self.identities, &missed.path, PathAccess::of_event(missed.event)) => false,
-            ChangedZnode::Deleted(_, acl) => acl.is_none_or(could_read),
-            ChangedZnode::Existing(id) if !self.is_allowed(tree.znode(id), Perms::READ) => false,
-            // An earlier ACL may have hidden the change. Then the client learns only a name that it can find anyway.
-            ChangedZnode::Existing(id) => {
-                let is_known = tree.znode(id).stored_stat().aversion == 0 || can_list(&missed.path);
-                is_sure &= is_known;
-                is_known
+        let watched: BTreeSet<_> =
+            wanted.persistent_recursive.iter().chain(&wanted.persistent).map(|path| &**path).collect();
+        let mut has_withheld_event = false;
+        let NetChanges { mut events, is_complete } = tree.net_changes(wanted, since, |missed| {
+            if auth.hides(self.identities, &missed.path, PathAccess::of_event(missed.event)) {
+                return false;
             }
+            let znode = match missed.znode {
+                ChangedZnode::Deleted(_, acl) => return acl.is_none_or(could_read),
+                ChangedZnode::Existing(id) => tree.znode(id),
+            };
+            if !self.is_allowed(znode, Perms::READ) {
+                return false;
+            }
+            // An earlier ACL may have hidden the change. Then the client learns only a name that it can find anyway.
+            let has_first_acl = znode.stored_stat().aversion == 0;
+            if has_first_acl || self.can_find_by_listing(&missed.path, &watched) {
+                return true;
+            }
+            has_withheld_event = true;
+            false
         });
         self.database.watch(self.connection, state, |watches, id| {
             events.retain(|MissedEvent { path, event, .. }| !watches.would_use_up(path, id, *event));
         });
-        events.iter().for_each(|missed| self.send_event(state, missed.zxid, missed.event, &missed.path));
-        is_complete && is_sure
+        for missed in &events {
+            self.send_event(state, missed.zxid, missed.event, &missed.path);
+        }
+        is_complete && !has_withheld_event
+    }
+
+    /// Whether the client may list every ancestor of `path`, up to the nearest of the `watched` paths, which it knows already.
+    fn can_find_by_listing(&self, path: &str, watched: &BTreeSet<&str>) -> bool {
+        let mut child = path;
+        for parent in path::ancestors(path) {
+            if watched.contains(child) {
+                break;
+            }
+            let may_list = self.database.tree().find(parent).is_some_and(|znode| self.is_allowed(znode, Perms::READ));
+            if !may_list {
+                return false;
+            }
+            child = parent;
+        }
+        true
     }
 
     fn send_event(&self, state: &mut ConnectionState, zxid: Zxid, event: EventType, path: &str) {
@@ -116,7 +176,7 @@ impl ReadContext<'_> {
         self.connection.statistics().count_event_frames(1, frame.len());
         state.push_event(&frame);
         if self.database.tracer().is_on() {
-            self.database.tracer().notification(self.database.auth(), (self.connection, state), event, path);
+            self.database.tracer().notification(self.database.auth(), self.connection, state, event, path);
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::clickhouse::is_plain;
 use super::multi::{RESULT_BYTES, result_op};
 use super::{ReadContext, ReadResponse};
-use crate::database::pipeline::client_connection::{ConnectionState, OutputPiece, ReadRequest};
+use crate::database::pipeline::client_connection::{ConnectionState, OutputChunk, ReadRequest};
 use crate::database::pipeline::shared_output::RecordKey;
 use crate::database::pipeline::{Database, UnreadResponses};
 use crate::time::Instant;
@@ -14,8 +14,13 @@ const SHARED_BYTES_MIN: usize = 4096;
 /// What a child's name is assumed to take in a response, bytes.
 const EXPECTED_NAME_BYTES: usize = 64;
 
-/// A result, and the bytes of data or names in it.
-pub(super) type EncodedResult = (OutputPiece, usize);
+/// The result of a read, ready to be sent.
+#[derive(Clone, Debug)]
+pub(super) struct EncodedResult {
+    pub(super) record: OutputChunk,
+    /// The bytes of data or names in it.
+    pub(super) content_bytes: usize,
+}
 
 /// The key of a result that stays the same as long as its znode's Stat does. The server changes its own znodes without their Stats.
 pub(super) fn record_key<'a>(database: &Database, read: &'a Request<'_>) -> Option<RecordKey<'a>> {
@@ -24,7 +29,10 @@ pub(super) fn record_key<'a>(database: &Database, read: &'a Request<'_>) -> Opti
         Request::List(list) if is_plain(list) => list.op,
         _ => return None,
     };
-    let path = read.read_path().filter(|path| !path.starts_with("/zookeeper/") && !path.starts_with("/keeper/"))?;
+    let path = read.read_path()?;
+    if path.starts_with("/zookeeper/") || path.starts_with("/keeper/") {
+        return None;
+    }
     Some(RecordKey { path, op, stat: database.tree().find(path)?.stat() })
 }
 
@@ -56,10 +64,12 @@ fn sum_of_results(op: OpCode, body: &[u8], bytes_of: impl Fn(&Request<'_>) -> us
 }
 
 fn result_bytes(database: &Database, read: &Request<'_>) -> usize {
-    match (read, read.read_path().and_then(|path| database.tree().find(path))) {
-        (Request::Exists(_), _) | (_, None) => RESULT_BYTES,
-        (Request::GetData(_), Some(znode)) => RESULT_BYTES + znode.data().map_or(0, <[u8]>::len),
-        (_, Some(znode)) => {
+    let Some(znode) = read.read_path().and_then(|path| database.tree().find(path)) else { return RESULT_BYTES };
+    match read {
+        Request::Exists(_) => RESULT_BYTES,
+        Request::GetData(_) => RESULT_BYTES + znode.data().map_or(0, <[u8]>::len),
+        // A list of children. The first name stands for all.
+        _ => {
             let name_bytes = znode.children().next().map_or(0, str::len).max(EXPECTED_NAME_BYTES);
             RESULT_BYTES + znode.num_children() as usize * name_bytes
         }
@@ -85,32 +95,41 @@ impl ReadContext<'_> {
     /// Encodes a result that the client may read, unless another client has it already.
     pub(super) fn encode_once(&self, key: Option<&RecordKey<'_>>, response: ReadResponse<'_>) -> EncodedResult {
         let shared = &self.connection.statistics().unread.shared;
-        let key = key.filter(|_| response.may_be_large() && self.shares_responses());
-        if let Some((record, bytes)) = key.and_then(|key| shared.record(key)) {
-            return (OutputPiece::Shared(record), bytes);
+        let shared_key = match key {
+            Some(key) if response.may_be_large() && self.shares_responses() => Some(key),
+            Some(_) | None => None,
+        };
+        if let Some(key) = shared_key
+            && let Some((record, content_bytes)) = shared.record(key)
+        {
+            return EncodedResult { record: OutputChunk::Shared(record), content_bytes };
         }
-        let (bytes, names) = response.size();
-        let mut record = Vec::with_capacity(bytes + 4 * names + RESULT_BYTES);
-        response.encode(&mut record);
-        match key.filter(|_| record.len() >= SHARED_BYTES_MIN) {
-            Some(key) => (OutputPiece::Shared(shared.add_record(key, record, bytes)), bytes),
-            None => (record.into(), bytes),
-        }
+        let size = response.size();
+        let mut bytes = Vec::with_capacity(size.encoded_bytes());
+        response.encode(&mut bytes);
+        let record = match shared_key {
+            Some(key) if bytes.len() >= SHARED_BYTES_MIN => {
+                OutputChunk::Shared(shared.add_record(key, bytes, size.bytes))
+            }
+            Some(_) | None => bytes.into(),
+        };
+        EncodedResult { record, content_bytes: size.bytes }
     }
 
-    /// Appends a reply. Returns how many bytes of data or of children's names it contains.
+    /// Appends a reply whose record other clients may share. Returns how many bytes of data or of children's names it contains.
     #[cold]
     pub(super) fn reply_shared(
         &self,
         state: &mut ConnectionState,
-        (request, read): (&ReadRequest<'_>, &Request<'_>),
+        request: &ReadRequest<'_>,
+        read: &Request<'_>,
         now: Instant,
         response: ReadResponse<'_>,
     ) -> usize {
-        let (record, bytes) = self.encode_once(record_key(self.database, read).as_ref(), response);
+        let key = record_key(self.database, read);
+        let EncodedResult { record, content_bytes } = self.encode_once(key.as_ref(), response);
         let header = ReplyHeader { xid: request.header.xid, zxid: self.database.last_zxid(), error: ErrorCode::OK };
-        let times = (request.header.op, request.received_at, now);
-        state.push_reply_in_pieces(self.connection.statistics(), times, header, vec![record]);
-        bytes
+        state.push_reply_in_chunks(self.connection.statistics(), request.times(now), header, vec![record]);
+        content_bytes
     }
 }

@@ -1,11 +1,18 @@
 //! Sets watches, as far as memory and `maxWatchesPerSession` allow (docs/overload.md).
 
 use super::ReadContext;
-use crate::database::pipeline::activity::cut;
+use crate::database::pipeline::activity::abbreviate;
 use crate::database::pipeline::client_connection::ConnectionState;
 use crate::database::watch::{WantedWatch, WatchTable, WatcherId};
 use crate::metrics::ClientLimit;
 use crate::wire::proto::{ErrorCode, WatcherType};
+
+/// What the log says about a watch that was refused.
+struct RefusedWatch<'a> {
+    limit: &'a str,
+    /// How many paths the connection watches.
+    paths: usize,
+}
 
 impl ReadContext<'_> {
     /// Sets a watch, if the request asks for one.
@@ -20,26 +27,31 @@ impl ReadContext<'_> {
         if watch && self.sets_watches { self.watch(state, kind, path) } else { Ok(()) }
     }
 
+    /// Sets a watch, unless a limit refuses it.
     #[inline(never)]
-    fn watch(&self, state: &mut ConnectionState, kind: WantedWatch, path: &str) -> Result<(), ErrorCode> {
-        let (limits, memory) = (self.database.limits(), &self.database.settings().memory);
+    pub(super) fn watch(&self, state: &mut ConnectionState, kind: WantedWatch, path: &str) -> Result<(), ErrorCode> {
+        let memory = &self.database.settings().memory;
         let added = self.database.watch(self.connection, state, |watches, id| {
-            if memory.session_watches_max.is_some() || watches.memory_bytes() > limits.watches.least() {
-                self.check_limits(watches, id, path, kind).map_err(|limit| (watches.num_paths_of(id), limit))?;
+            let may_reach_limit =
+                memory.session_watches_max.is_some() || watches.memory_bytes() > self.database.limits().watches.least();
+            if may_reach_limit && let Err(limit) = self.check_limits(watches, id, path, kind) {
+                return Err(RefusedWatch { limit, paths: watches.num_paths_of(id) });
             }
             watches.set(path, id, kind);
             Ok(())
         });
-        added.map_err(|(paths, limit): (usize, &str)| {
-            if self.database.overload().reach(ClientLimit::Watches) {
-                let (client, session) = (self.connection.address(), state.session());
-                warn!(%client, %session, path = cut(path), paths, limit, "refusing a watch");
-            }
-            memory.error_code.into()
-        })
+        let Err(RefusedWatch { limit, paths }) = added else { return Ok(()) };
+        if self.database.overload().reach(ClientLimit::Watches) {
+            let client = self.connection.address();
+            let session = state.session();
+            warn!(%client, %session, path = abbreviate(path), paths, limit, "refusing a watch");
+        }
+        Err(memory.error_code.into())
     }
 
-    /// The error is the limit that the connection has reached. For memory, only a leak is refused: caches do not retry.
+    /// Checks the limits for a new watch. The error names the one that the connection has reached.
+    ///
+    /// For memory, only a leak is refused: caches do not retry.
     #[inline(never)]
     fn check_limits(&self, watches: &WatchTable, id: WatcherId, path: &str, kind: WantedWatch) -> Result<(), &str> {
         let paths_max = self.database.settings().memory.session_watches_max;
@@ -53,6 +65,7 @@ impl ReadContext<'_> {
             self.database.note_excess_watches();
             return Ok(());
         };
+        // A path that the connection watches already does not count again.
         if watches.contains(path, id, WatcherType::Any) { Ok(()) } else { Err(limit) }
     }
 }
