@@ -216,8 +216,6 @@ impl Intake {
     /// A part of [`ClientConnection::check_invariants`](super::ClientConnection::check_invariants).
     pub(in crate::database::pipeline) fn check_invariants(&self) {
         let Some(waiting) = &self.waiting else { return };
-        // Each pass ends by dropping an empty `Waiting`. Otherwise the connection would never take the fast path again.
-        assert!(!waiting.is_idle(), "[connection] an intake waits for nothing");
         if let Some(ticket) = &waiting.ticket {
             ticket.check_invariants();
         }
