@@ -29,6 +29,8 @@ use crate::server::admin::{BackupCommandError, BackupService, ServerView, Stored
 use crate::wire::ids::{Epoch, Zxid};
 use crate::wire::txn::TxnDigest;
 
+const LOG_TARGET: &str = "zkd::server::node::backups";
+
 /// How long `snapshot` waits for another snapshot to finish.
 const BUSY_MAX: Duration = Duration::from_secs(60);
 /// How often the state of the peer is checked while a command waits for it.
@@ -68,6 +70,7 @@ impl BackupService for ServerBackups {
         let began = Instant::now();
         let new_database = self.read(source)?;
         tracing::warn!(
+            target: LOG_TARGET,
             zxid = %new_database.last_zxid(),
             "replacing the database of this server, as requested by the admin command restore"
         );
@@ -176,6 +179,7 @@ impl ServerBackups {
             && expected.tree != found
         {
             tracing::warn!(
+                target: LOG_TARGET,
                 said = expected.tree,
                 found,
                 "the digest in the restored snapshot does not match its tree; check the data"

@@ -15,6 +15,8 @@ use crate::database::storage::repair::RepairStep;
 use crate::database::storage::snapshot_files::SnapshotFile;
 use crate::disk::{RealDisk, create_directory};
 
+const LOG_TARGET: &str = "zkd::server::node::damaged_files";
+
 const PREFIX: &str = "damaged.";
 /// The files of this many repairs are kept at most.
 const REPAIRS_KEPT: usize = 3;
@@ -36,10 +38,11 @@ pub(super) fn carry_out_repair(disk: &RealDisk, step: &RepairStep) -> io::Result
         }
     })?;
     if *step == RepairStep::SetAside {
-        tracing::info!(directory = name, "moved the old snapshots and logs to a subdirectory of version-2");
+        tracing::info!(target: LOG_TARGET, directory = name, "moved the old snapshots and logs to a subdirectory of version-2");
         for dir in [disk.log_dir(), disk.snapshot_dir()] {
             if let Err(error) = limit_size(dir) {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     %error, directory = %dir.display(),
                     "cannot limit the size of the subdirectories damaged.*; remove them if space gets short"
                 );
@@ -78,7 +81,7 @@ fn keep_within(files: Vec<(u64, PathBuf)>, mut bytes_max: u64) -> io::Result<()>
         match bytes_max.checked_sub(bytes) {
             Some(left) => bytes_max = left,
             None => {
-                tracing::info!(file = %path.display(), bytes, "removing a file that was set aside, to save space");
+                tracing::info!(target: LOG_TARGET, file = %path.display(), bytes, "removing a file that was set aside, to save space");
                 fs::remove_file(path)?;
             }
         }

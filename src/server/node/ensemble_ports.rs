@@ -21,6 +21,8 @@ use crate::replication::zab::Membership;
 use crate::server::admin::ServerView;
 use crate::wire::ids::Sid;
 
+const LOG_TARGET: &str = "zkd::server::node::ensemble_ports";
+
 /// How long a stopping server may take to send learners its last packets.
 const LAST_PACKETS_MAX: Duration = Duration::from_millis(200);
 
@@ -147,12 +149,13 @@ impl OwnClientPort {
         if !self.secure_can_move {
             if open.is_none_or(|open| open.port != address.port) {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     address = place,
                     "the TLS port of this server's entry stays closed; restart the server with a key store and without secureClientPort"
                 );
             }
         } else if open.is_some_and(|open| open.listen() != place) {
-            tracing::info!(address = place, "a reconfiguration moves the TLS port; existing connections stay open");
+            tracing::info!(target: LOG_TARGET, address = place, "a reconfiguration moves the TLS port; existing connections stay open");
             self.port.change_secure_address(place);
             self.secure.set(Some(address));
         }
@@ -162,7 +165,7 @@ impl OwnClientPort {
     fn change_address(&mut self, address: &HostPort) {
         let place = address.listen();
         if self.address.as_ref() != Some(&place) {
-            tracing::info!(address = place, "a reconfiguration moves the client port; existing connections stay open");
+            tracing::info!(target: LOG_TARGET, address = place, "a reconfiguration moves the client port; existing connections stay open");
             self.port.change_address(place.clone());
             self.number.store(address.port.into(), Relaxed);
             self.address = Some(place);

@@ -27,6 +27,8 @@ use crate::replication::peer::QuorumPeer;
 use crate::replication::zab::EnsembleRecord;
 use crate::wire::ids::Zxid;
 
+const LOG_TARGET: &str = "zkd::server::node::file_watch";
+
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The same while a server that should stop waits for a snapshot.
 const STOPPING_INTERVAL: Duration = Duration::from_millis(20);
@@ -78,7 +80,7 @@ impl FileWatch {
         let (sender, mut progress) = unbounded_channel();
         let _ended = self.requests.send(sender);
         if timeout(CHECK_MAX, progress.recv()).await == Ok(Some(())) {
-            tracing::info!("waiting for a snapshot before the stop, because a file is missing");
+            tracing::info!(target: LOG_TARGET, "waiting for a snapshot before the stop, because a file is missing");
             let _disk_hangs = timeout(SNAPSHOTS_TIME_MAX, progress.recv()).await;
         }
     }
@@ -123,7 +125,7 @@ impl FileWatcher {
     fn check(&mut self) -> bool {
         self.members.iter().for_each(|files| files.lock().retry());
         if let Err(error) = self.disk.restore_directories() {
-            tracing::debug!(%error, "cannot create a data directory again");
+            tracing::debug!(target: LOG_TARGET, %error, "cannot create a data directory again");
         }
         // A new snapshot also begins a new log, and the server would stop if it could not.
         if let Some(dir) = [self.disk.snapshot_dir(), self.disk.log_dir()]
@@ -160,7 +162,7 @@ impl FileWatcher {
         let before = std::mem::replace(&mut *self.metrics.files.missing.lock(), missing.map(str::to_owned));
         match (before, missing) {
             (None, Some(name)) => self.warn(name),
-            (Some(_), None) => tracing::info!("the files are complete again"),
+            (Some(_), None) => tracing::info!(target: LOG_TARGET, "the files are complete again"),
             _ => {}
         }
     }
@@ -168,6 +170,7 @@ impl FileWatcher {
     fn warn(&self, file: &str) {
         self.metrics.files.vanished.fetch_add(1, Relaxed);
         tracing::warn!(
+            target: LOG_TARGET,
             file,
             "another program has removed or overwritten a file that the next start would need; this server writes it anew \
              from memory if dataDir and dataLogDir exist, but a crash before that would lose data. Use autopurge or \

@@ -15,6 +15,8 @@ use crate::config::{AdminConfig, HostPort, PrometheusConfig};
 use crate::security::TlsMode;
 use crate::server::admin::{AdminServer, HttpError, MetricsServer, ServerView};
 
+const LOG_TARGET: &str = "zkd::server::node::http_ports";
+
 pub(super) struct HttpPorts {
     admin: Option<AdminServer>,
     metrics: Vec<MetricsServer>,
@@ -40,6 +42,7 @@ impl HttpPorts {
         let admin = match Some(settings.config.admin.clone()).filter(|it| it.enabled).map(open).transpose() {
             Err(error) if settings.ensemble.is_some() => {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     "no admin server: {error}; the server continues without it; set admin.serverPort to a free port"
                 );
                 None

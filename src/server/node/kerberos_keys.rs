@@ -13,6 +13,8 @@ use crate::security::watched_files::{WatchedFiles, reload_regularly};
 use crate::security::{KerberosLogin, kerberos_credentials, krb5_conf};
 use crate::wire::kerberos::{Acceptor, EncryptionType, Keytab, Krb5Conf, Principal, ReplayCache};
 
+const LOG_TARGET: &str = "zkd::server::node::kerberos_keys";
+
 /// Why this server cannot use Kerberos. The messages begin with the place in the JAAS configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KerberosKeysError {
@@ -242,9 +244,10 @@ impl ServiceKeytab {
             None => {}
             Some(Ok(())) => {
                 let principal = self.principal.as_ref().map_or_else(|| "*".to_owned(), Principal::to_string);
-                tracing::info!(%keytab, %principal, "the keytab has changed, and its keys are in use");
+                tracing::info!(target: LOG_TARGET, %keytab, %principal, "the keytab has changed, and its keys are in use");
             }
             Some(Err(reason)) => tracing::warn!(
+                target: LOG_TARGET,
                 %keytab,
                 reason,
                 "the keytab has changed and cannot be used. The old keys stay in use until it is corrected"

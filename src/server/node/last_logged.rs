@@ -19,6 +19,8 @@ use crate::disk::RealDisk;
 use crate::wire::ids::Zxid;
 use crate::workers::FILE_WORK;
 
+const LOG_TARGET: &str = "zkd::server::node::last_logged";
+
 /// `flushedZxid` is written at most this often.
 const FLUSHED_EVERY: Duration = Duration::from_millis(100);
 /// It is flushed at most this often, and at most this long after a write. Otherwise the kernel would keep it for half a minute.
@@ -112,6 +114,7 @@ impl LastLoggedFile {
         let _one_at_a_time = self.writing.lock();
         if let Err(error) = write_last_logged(&*self.disk, Zxid(self.durable.load(Relaxed)), &self.data_log_dir) {
             tracing::warn!(
+                target: LOG_TARGET,
                 "cannot write {LAST_LOGGED_FILE}: {error}; until it is written, a start may not notice that logs are missing"
             );
         }
@@ -140,6 +143,7 @@ impl LastLoggedFile {
         let this = Arc::clone(self);
         if let Err(error) = FILE_WORK.begin(move || this.write()) {
             tracing::warn!(
+                target: LOG_TARGET,
                 %error,
                 "cannot start a thread to write {LAST_LOGGED_FILE}; until it is written, a start may not notice \
                  that logs are missing"

@@ -32,6 +32,8 @@ use crate::time::Millis;
 use crate::wire::ids::{LinkId, Zxid};
 use crate::workers::FILE_WORK;
 
+const LOG_TARGET: &str = "zkd::server::node::log_files";
+
 /// A flush that takes longer may be the reason why a request is slow.
 const SLOW_FLUSH: Duration = Duration::from_millis(100);
 /// A learner can get at least this many bytes of txns from the log, even if the newest snapshot is small: reading them costs
@@ -131,6 +133,7 @@ impl LogFiles {
         self.stop_writer();
         let plan = plan_cleanup_after_snapshot(&*self.disk, zxid, self.recovery.body_bytes_max)?;
         tracing::info!(
+            target: LOG_TARGET,
             %zxid, ?plan,
             "removing logs and snapshots above this zxid: a snapshot of the leader has replaced the database"
         );
@@ -186,7 +189,7 @@ impl LogFiles {
         self.stop_writer();
         let result = match plan_truncation(&*self.disk, zxid, self.recovery.body_bytes_max)? {
             Some(plan) => {
-                tracing::info!(%zxid, ?plan, "removing txns above this zxid, which the leader does not have");
+                tracing::info!(target: LOG_TARGET, %zxid, ?plan, "removing txns above this zxid, which the leader does not have");
                 self.while_removing(|| carry_out(&*self.disk, &plan))?;
                 let (last, result) = then(self)?;
                 self.last_logged.note_durable(last);
@@ -212,7 +215,7 @@ impl LogFiles {
                         .map_err(|error| error.to_string())
                 })
                 .unwrap_or_else(|error| {
-                    tracing::warn!(error, "cannot read the log for a learner; sending it a snapshot instead");
+                    tracing::warn!(target: LOG_TARGET, error, "cannot read the log for a learner; sending it a snapshot instead");
                     scrub.scrub_soon();
                     None
                 });
@@ -220,6 +223,7 @@ impl LogFiles {
         };
         if let Err(error) = FILE_WORK.begin(work) {
             tracing::error!(
+                target: LOG_TARGET,
                 %error,
                 "cannot start a thread to read the log for a learner; sending it a snapshot instead"
             );
@@ -279,12 +283,12 @@ pub(super) fn log_reports(
         }
         LogReport::SizeLimit(_) => event_loop.send(Input::LogFileFull),
         LogReport::Full(reason) => {
-            tracing::error!(reason, "the disk is full: writes are refused until there is space again");
+            tracing::error!(target: LOG_TARGET, reason, "the disk is full: writes are refused until there is space again");
             metrics.pulse.set_disk_full(true);
             event_loop.send(Input::DiskFull(true));
         }
         LogReport::SpaceAgain => {
-            tracing::warn!("there is space on the disk again: accepting writes");
+            tracing::warn!(target: LOG_TARGET, "there is space on the disk again: accepting writes");
             metrics.pulse.set_disk_full(false);
             event_loop.send(Input::DiskFull(false));
         }

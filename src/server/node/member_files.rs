@@ -17,6 +17,8 @@ use crate::metrics::{Metrics, UnsavedMembers};
 use crate::replication::zab::{Ensemble, Membership};
 use crate::wire::ids::Sid;
 
+const LOG_TARGET: &str = "zkd::server::node::member_files";
+
 /// The files of a server with `reconfigEnabled`.
 #[derive(Debug)]
 pub(super) struct MemberFiles {
@@ -113,9 +115,10 @@ impl MemberFiles {
         }
         match unsaved {
             Some(UnsavedMembers { reason, .. }) => tracing::error!(
+                target: LOG_TARGET,
                 "cannot save the ensemble's membership: {reason}; make the file and its directory writable for this server"
             ),
-            None => tracing::info!("the ensemble's membership is saved now"),
+            None => tracing::info!(target: LOG_TARGET, "the ensemble's membership is saved now"),
         }
     }
 

@@ -18,6 +18,8 @@ use crate::metrics::{MemoryUsage, Warning};
 use crate::replication::peer::Mode;
 use crate::server::admin::ServerView;
 
+const LOG_TARGET: &str = "zkd::server::node::memory_watch";
+
 const INTERVAL: Duration = Duration::from_secs(1);
 /// After this many intervals the limits may log again.
 const INTERVALS_PER_PERIOD: u32 = 10;
@@ -42,9 +44,10 @@ pub(super) fn watch_memory(
     let data_max =
         Some(budget.data.for_tree(view.database.read().tree().memory_bytes())).filter(|bytes| *bytes != u64::MAX);
     let client_threads = budget.threads.count;
-    tracing::info!(bytes = budget.total, set_by = settings.memory_source, data_max, client_threads, "memory limit");
+    tracing::info!(target: LOG_TARGET, bytes = budget.total, set_by = settings.memory_source, data_max, client_threads, "memory limit");
     if !budget.threads_fit {
         tracing::warn!(
+            target: LOG_TARGET,
             client_threads,
             bytes = budget.threads.bytes,
             "the threads of nio.numSelectorThreads can make this server exceed its memory; remove the setting, or add memory"
@@ -160,6 +163,7 @@ impl MemoryWatch {
         let (client, session) = (connection.address(), connection.lock().session());
         if !std::mem::replace(&mut self.has_warned_of_watches, true) {
             tracing::warn!(
+                target: LOG_TARGET,
                 percent, bytes = usage.watches, max = usage.watches_max, %client, %session, paths,
                 "the watches are approaching their share of memoryMaxBytes, where clients that leak them get no more; this \
                  client is the likeliest cause"

@@ -15,6 +15,8 @@ use crate::replication::zab::EnsembleRecord;
 use crate::time::{Instant, Millis};
 use crate::wire::ids::{Epoch, Zxid};
 
+const LOG_TARGET: &str = "zkd::server::node::restart_files";
+
 const COMMITTED_FILE: &str = "committedZxid";
 /// `committedZxid` is written at most this often. It is only a lower bound, so it may be a little old.
 const WRITE_EVERY: Millis = Millis(100);
@@ -28,11 +30,12 @@ const WRITE_EVERY: Millis = Millis(100);
 pub(super) fn read_restart_files(disk: &dyn Disk, accepted: Epoch) -> io::Result<(Zxid, Option<EnsembleRecord>)> {
     let is_possible = |zxid: &Zxid| (0..=accepted.max(0)).contains(&zxid.epoch());
     let committed = read_committed(disk)?.filter(is_possible).unwrap_or_else(|| {
-        tracing::warn!("committedZxid in the version-2 directory of dataDir is damaged, and is ignored");
+        tracing::warn!(target: LOG_TARGET, "committedZxid in the version-2 directory of dataDir is damaged, and is ignored");
         Zxid::ZERO
     });
     let record = EnsembleRecord::load(disk)?.inspect_err(|why| {
         tracing::warn!(
+            target: LOG_TARGET,
             why,
             "ensembleRecord in the version-2 directory of dataDir is damaged: in an ensemble this server does not vote \
              until a leader has sent it the database"
@@ -127,6 +130,7 @@ fn write_each(path: &Path, zxids: &Receiver<Zxid>) {
     while let Ok(first) = zxids.recv() {
         if let Err(error) = write_in_place(&mut file, path, zxids.try_iter().last().unwrap_or(first)) {
             tracing::warn!(
+                target: LOG_TARGET,
                 %error,
                 file = %path.display(),
                 "cannot record the last committed zxid; after a restart, this server may take longer to detect that other \

@@ -21,6 +21,8 @@ use crate::free_pages;
 use crate::replication::peer::{ExpectedFiles, Input, QuorumPeer};
 use crate::replication::zab::EnsembleRecord;
 
+const LOG_TARGET: &str = "zkd::server::node::scrubber";
+
 /// How fast a scrub reads.
 const BYTES_PER_SECOND: f64 = 8.0 * 1024.0 * 1024.0;
 /// How long a scrub waits if the server is busy with its files, or does not serve.
@@ -63,7 +65,7 @@ impl Scrubber {
     fn run(&self, interval: Duration, triggered: &Receiver<()>) {
         while triggered.recv_timeout(interval) != Err(RecvTimeoutError::Disconnected) {
             if let Err(error) = self.scrub() {
-                tracing::warn!(%error, "cannot check the snapshot and the log for damage; trying again after scrubInterval");
+                tracing::warn!(target: LOG_TARGET, %error, "cannot check the snapshot and the log for damage; trying again after scrubInterval");
             }
             free_pages::free_now();
         }
@@ -75,6 +77,7 @@ impl Scrubber {
         if let Some(reason) = &damage {
             metrics.damage_found.fetch_add(1, Relaxed);
             tracing::error!(
+                target: LOG_TARGET,
                 reason,
                 "a file that the next start would need is damaged; writing a new snapshot in its place. Check the disk"
             );
@@ -88,6 +91,7 @@ impl Scrubber {
         }
         if let Some(reason) = &damage {
             tracing::error!(
+                target: LOG_TARGET,
                 reason,
                 "the files are still damaged after a new snapshot; trying again after scrubInterval. Check the disk and its \
                  free space before this server is restarted"
@@ -154,6 +158,7 @@ impl Scrubber {
         if is_damaged {
             self.snapshots.metrics.repair.damage_found.fetch_add(1, Relaxed);
             tracing::error!(
+                target: LOG_TARGET,
                 "an epoch file, ensembleRecord or lastLoggedZxid is damaged; writing it again. Check the disk"
             );
         }

@@ -32,6 +32,8 @@ use crate::server::admin::user_name;
 use crate::time::Now;
 use crate::wire::ids::Zxid;
 
+const LOG_TARGET: &str = "zkd::server::node::server_data";
+
 /// How many files with a wrong name are logged at most.
 const MISNAMED_FILES_MAX: usize = 10;
 /// Larger snapshots with a wrong name are not read at start, in bytes. Smaller ones take a few tenths of a second.
@@ -62,6 +64,7 @@ impl ServerData {
         disk.remove_unfinished_files()?;
         if !disk.is_locked() {
             tracing::warn!(
+                target: LOG_TARGET,
                 "the file system of dataDir or dataLogDir has no locks; make sure that no second server uses these directories"
             );
         }
@@ -149,6 +152,7 @@ fn may_repair(settings: &ServerSettings, repairs: &RepairHistory, now: Now) -> b
     let Some(ensemble) = settings.ensemble.as_ref().filter(|_| settings.config.self_repair) else { return false };
     if !repairs.allows(RepairCause::Files, now.wall) {
         tracing::warn!(
+            target: LOG_TARGET,
             in_last_day = repairs.in_last_day(now.wall),
             "this server has repaired itself too often, and does not do so again for now; check its disk. To lift the limit, \
              remove the file repairHistory from the version-2 directory of dataDir"
@@ -165,6 +169,7 @@ fn warn_of_member_data(epochs: Epochs, last: Zxid, record: Option<&EnsembleRecor
     let has_forked = record.filter(is_last).is_some_and(|record| record.epochs.is_standalone(last.epoch()));
     if epochs.current > 0 && !is_epoch_of_restore(epochs.current) && !has_forked {
         tracing::warn!(
+            target: LOG_TARGET,
             epoch = epochs.current,
             "this standalone server has the data of a member of an ensemble. After its first write its history diverges, \
              and it cannot rejoin that ensemble. If it should be a member, stop it and add the server.N entries"
@@ -176,7 +181,7 @@ fn warn_of_member_data(epochs: Epochs, last: Zxid, record: Option<&EnsembleRecor
 fn warn_of_misnamed_files(disk: &RealDisk) {
     // A directory that cannot be listed is an error of the recovery, which comes next.
     for file in misnamed_files(disk).unwrap_or_default().iter().take(MISNAMED_FILES_MAX) {
-        tracing::warn!("{}", describe(file, disk, MISNAMED_BYTES_MAX));
+        tracing::warn!(target: LOG_TARGET, "{}", describe(file, disk, MISNAMED_BYTES_MAX));
     }
 }
 
@@ -193,7 +198,11 @@ fn load(
     let (recovered, damage, snapshot_took) = load_database_timed(disk, &settings.recovery, may_repair, &mut loader)
         .map_err(|error| ServerError::Recovery { advice: recovery_advice(&error, settings), error })?;
     for note in &recovered.notes {
-        if note.is_warning() { tracing::warn!("{note}") } else { tracing::info!("{note}") }
+        if note.is_warning() {
+            tracing::warn!(target: LOG_TARGET, "{note}")
+        } else {
+            tracing::info!(target: LOG_TARGET, "{note}")
+        }
     }
     let damaged = recovered.notes.iter().filter(|note| note.is_damage()).count() + usize::from(damage.is_some());
     metrics.repair.damage_found.fetch_add(damaged as u64, Relaxed);

@@ -24,6 +24,8 @@ use crate::replication::peer::{Input, SnapshotStart};
 use crate::wire::ids::Zxid;
 use crate::workers::FILE_WORK;
 
+const LOG_TARGET: &str = "zkd::server::node::snapshot_writer";
+
 /// How many bytes of the tree are encoded under one shared lock. Txns are not applied meanwhile.
 const STEP_BYTES: usize = 16 * 1024;
 /// After a crash, all that was logged during an unfinished snapshot is replayed too. Once that is more than this many bytes, the
@@ -54,7 +56,7 @@ impl SnapshotTask {
             handle.send(Input::SnapshotWritten(walk, written.map(|(durable, _)| durable)));
         };
         if let Err(error) = FILE_WORK.begin(work) {
-            tracing::error!(%error, "cannot start a thread to write a snapshot; the server tries again later");
+            tracing::error!(target: LOG_TARGET, %error, "cannot start a thread to write a snapshot; the server tries again later");
             event_loop.send(Input::SnapshotWritten(walk, None));
         }
     }
@@ -114,6 +116,7 @@ impl SnapshotTask {
             // The log still has every txn. The peer begins the next snapshot after at most `snapCount` more.
             Err(error) => {
                 tracing::error!(
+                    target: LOG_TARGET,
                     zxid = %start.zxid, %error,
                     "snapshot not written; the log has all txns, and the server tries again later"
                 );

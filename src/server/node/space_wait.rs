@@ -8,6 +8,8 @@ use super::event_loop::EventLoopHandle;
 use crate::metrics::Metrics;
 use crate::replication::peer::Input;
 
+const LOG_TARGET: &str = "zkd::server::node::space_wait";
+
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The size of a file is only an estimate, so the write is tried again after this time even if it does not seem to fit.
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(10);
@@ -31,6 +33,7 @@ impl SpaceWait<'_> {
         let mut written = write();
         let Some(error) = written.as_ref().err().filter(|error| is_full(error)) else { return written };
         tracing::error!(
+            target: LOG_TARGET,
             %error,
             "the disk is full: this server has no role until it can write {}; make space in dataDir",
             self.what

@@ -17,6 +17,8 @@ use crate::replication::peer::HistoryExtent;
 use crate::server::admin::{BackupCommandError, FilePart, StoredSnapshot, StoredTxns};
 use crate::wire::ids::Zxid;
 
+const LOG_TARGET: &str = "zkd::server::node::stored_backups";
+
 /// The approximate size of the txns in one response, bytes.
 const RESPONSE_BYTES: u64 = 16 << 20;
 /// How often a search begins again because autopurge has removed a file meanwhile.
@@ -92,7 +94,7 @@ impl StoredBackups {
                 Err(LogError { fault: LogFault::Io(error), .. }) if error.kind() == ErrorKind::NotFound => {}
                 Err(error @ LogError { fault: LogFault::Io(_), .. }) => return Err(failed(error)),
                 Err(error) => {
-                    tracing::warn!(%error, "a part of the log is damaged; a backup needs a new snapshot");
+                    tracing::warn!(target: LOG_TARGET, %error, "a part of the log is damaged; a backup needs a new snapshot");
                     return Err(BackupCommandError::LogGap(after));
                 }
             }

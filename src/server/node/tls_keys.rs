@@ -12,6 +12,8 @@ use crate::security::tls::PeerDemands;
 use crate::security::watched_files::reload_regularly;
 use crate::security::{QuorumTls, Tls, TlsError};
 
+const LOG_TARGET: &str = "zkd::server::node::tls_keys";
+
 /// How often the log repeats that a certificate expires soon, seconds.
 const REMINDER_S: i64 = 86_400;
 
@@ -81,7 +83,7 @@ impl CertificateWatch {
             && now_s - self.warned_s.load(Relaxed) >= REMINDER_S
         {
             self.warned_s.store(now_s, Relaxed);
-            tracing::warn!(hours_left = seconds_left / 3600, "a certificate of this server, or its CA, expires soon");
+            tracing::warn!(target: LOG_TARGET, hours_left = seconds_left / 3600, "a certificate of this server, or its CA, expires soon");
         }
     }
 }
