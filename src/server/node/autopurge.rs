@@ -11,9 +11,9 @@ use std::io;
 use std::thread;
 
 use self::space_keeper::SpaceKeeper;
+use super::config::settings::ServerSettings;
 use super::event_loop::EventLoopHandle;
-use super::settings::ServerSettings;
-use super::snapshot_writer::SnapshotTask;
+use super::files::snapshot_writer::SnapshotTask;
 use crate::database::storage::Disk;
 use crate::database::storage::retention::Purge;
 use crate::events::Event;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use super::config::settings::ServerSettings;
 use super::event_loop::EventLoopHandle;
-use super::settings::ServerSettings;
 use crate::config::decode;
 use crate::net::Clock;
 use crate::replication::peer::{Input, OracleAnswer};

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicI32};
 
 use parking_lot::RwLock;
 
+use super::config::settings::{ServerSettings, absolute};
 use super::event_loop::EventLoopHandle;
-use super::settings::{ServerSettings, absolute};
 use crate::config::Reloadable;
 use crate::database::pipeline::{AdmissionControl, ClientLimits, ServerStatistics, SharedDatabase};
 use crate::disk::VERSION_DIR;

@@ -17,9 +17,9 @@ use crate::database::tree::RECORD_BYTES;
 use crate::disk::{DiskUsage, RealDisk, free_padding};
 use crate::metrics::Metrics;
 use crate::operations::purge::{LastAttempt, PurgeSteps, is_committed, old_files};
+use crate::server::node::config::settings::ServerSettings;
 use crate::server::node::event_loop::EventLoopHandle;
-use crate::server::node::settings::ServerSettings;
-use crate::server::node::snapshot_writer::SnapshotTask;
+use crate::server::node::files::snapshot_writer::SnapshotTask;
 use crate::time::{self, Millis};
 use crate::wire::ids::Zxid;
 

@@ -1,0 +1,202 @@
+//! Implements the admin server's backup commands: taking a snapshot, and restoring the database from one.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::stored_backups::StoredBackups;
+use crate::database::pipeline::DatabaseBuilder;
+use crate::database::storage::compression::Compression;
+use crate::database::storage::snapshot::read_snapshot;
+use crate::database::storage::snapshot_files::SnapshotFile;
+use crate::database::tree::TreeOptions;
+use crate::disk::BackgroundSpeed;
+use crate::disk::LoaderThreads;
+use crate::metrics::BasicSummary;
+use crate::replication::peer::{Input, SnapshotStart};
+use crate::server::admin::{BackupCommandError, BackupService, ServerView, StoredSnapshot, StoredTxns, TakenSnapshot};
+use crate::server::node::clock::millis;
+use crate::server::node::config::settings::ServerSettings;
+use crate::server::node::event_loop::EventLoopHandle;
+use crate::server::node::files::snapshot_writer::SnapshotTask;
+use crate::server::node::recovery::server_data::ServerData;
+use crate::wire::ids::{Epoch, Zxid};
+use crate::wire::txn::TxnDigest;
+
+const LOG_TARGET: &str = "zkd::server::node::backups";
+
+/// How long `snapshot` waits for another snapshot to finish.
+const BUSY_MAX: Duration = Duration::from_secs(60);
+/// How often the state of the peer is checked while a command waits for it.
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Carries out these commands on a running server.
+pub(crate) struct ServerBackups {
+    snapshots: SnapshotTask,
+    event_loop: EventLoopHandle,
+    snapshot_dir: PathBuf,
+    tree: TreeOptions,
+    is_standalone: bool,
+    /// Held during a restore: there is one at a time.
+    restoring: Mutex<()>,
+    stored: StoredBackups,
+    history_changed: Arc<Notify>,
+}
+
+impl BackupService for ServerBackups {
+    fn take(&self, speed: BackgroundSpeed) -> Result<TakenSnapshot, BackupCommandError> {
+        if speed != BackgroundSpeed::Normal {
+            self.wait_for_running_snapshot();
+        }
+        let start = self.begin()?;
+        let written = self.snapshots.write_and_log(&start, speed);
+        self.event_loop.send(Input::SnapshotWritten(start.walk, written.map(|(durable, _)| durable)));
+        let Some((_, bytes)) = written else { return Err(failed("the snapshot cannot be written")) };
+        let name = SnapshotFile::new(start.zxid, self.snapshots.compression).name;
+        let file = File::open(self.snapshot_dir.join(name)).map_err(failed)?;
+        Ok(TakenSnapshot { file, bytes, zxid: start.zxid })
+    }
+
+    fn restore(&self, source: Box<dyn Read + Send>) -> Result<Zxid, BackupCommandError> {
+        if !self.is_standalone {
+            return Err(BackupCommandError::InEnsemble);
+        }
+        let began = Instant::now();
+        let new_database = self.read(source)?;
+        tracing::warn!(
+            target: LOG_TARGET,
+            zxid = %new_database.last_zxid(),
+            "replacing the database of this server, as requested by the admin command restore"
+        );
+        let _one_at_a_time = self.restoring.lock();
+        // Whether a restore is under way, and how many there have been.
+        let restores = || self.event_loop.inspect_files(|peer| (peer.restoring(), peer.restored()));
+        let Some((_, before)) = restores() else { return Err(is_stopping()) };
+        self.event_loop.send(Input::Restore(Box::new(new_database)));
+        loop {
+            match restores() {
+                None => return Err(is_stopping()),
+                Some((true, _)) => thread::sleep(CHECK_INTERVAL),
+                Some((false, restored)) if restored == before => {
+                    return Err(BackupCommandError::NotNow(
+                        "the server is stopping and cannot restore a database".to_owned(),
+                    ));
+                }
+                Some((false, _)) => break,
+            }
+        }
+        self.snapshots.metrics.sample(BasicSummary::restore_time, millis(began.elapsed()));
+        Ok(self.snapshots.database.read().last_zxid())
+    }
+
+    fn stored_snapshot(&self, zxid: Option<Zxid>) -> Result<StoredSnapshot, BackupCommandError> {
+        self.stored.snapshot(zxid)
+    }
+
+    fn txns_after(&self, after: Zxid) -> Result<Option<StoredTxns>, BackupCommandError> {
+        self.stored.txns_after(after)
+    }
+
+    fn history_changed(&self) -> Arc<Notify> {
+        Arc::clone(&self.history_changed)
+    }
+}
+
+impl ServerBackups {
+    pub(crate) fn new(
+        settings: &ServerSettings,
+        data: &ServerData,
+        view: &ServerView,
+        event_loop: &EventLoopHandle,
+    ) -> Self {
+        Self {
+            snapshots: data.snapshots.clone(),
+            event_loop: event_loop.clone(),
+            snapshot_dir: view.info.snapshot_dir.clone(),
+            tree: data.tree,
+            is_standalone: settings.ensemble.is_none(),
+            restoring: Mutex::new(()),
+            stored: StoredBackups::new(
+                Arc::clone(&data.disk),
+                Arc::clone(&data.log_index),
+                event_loop.clone(),
+                Arc::clone(&view.metrics),
+                settings.recovery.body_bytes_max,
+            ),
+            history_changed: Arc::default(),
+        }
+    }
+
+    /// Waits for a limited time without asking for a snapshot: that would make the running one go at full speed.
+    fn wait_for_running_snapshot(&self) {
+        let deadline = Instant::now() + BUSY_MAX;
+        while self.snapshots.database.read().is_writing_snapshot() && Instant::now() < deadline {
+            thread::sleep(CHECK_INTERVAL);
+        }
+    }
+
+    /// Begins a snapshot. It waits while another one is being written.
+    fn begin(&self) -> Result<SnapshotStart, BackupCommandError> {
+        let deadline = Instant::now() + BUSY_MAX;
+        loop {
+            match self.event_loop.inspect_files(|peer| (peer.begin_snapshot(), peer.writes_snapshots())) {
+                None => return Err(is_stopping()),
+                Some((Some(start), _)) => return Ok(start),
+                Some((None, false)) => {
+                    let why = "this server cannot take a snapshot: it is not serving with a quorum, or does not store its \
+                        data on disk";
+                    return Err(BackupCommandError::NotNow(why.to_owned()));
+                }
+                Some((None, true)) if Instant::now() > deadline => {
+                    let why = format!("another snapshot is still being written after {} s", BUSY_MAX.as_secs());
+                    return Err(BackupCommandError::NotNow(why));
+                }
+                Some((None, true)) => thread::sleep(CHECK_INTERVAL),
+            }
+        }
+    }
+
+    /// Reads a snapshot, compressed or not. Apache accepts only uncompressed ones.
+    fn read(&self, source: Box<dyn Read + Send>) -> Result<DatabaseBuilder, BackupCommandError> {
+        let mut builder = DatabaseBuilder::with_loader(self.tree, LoaderThreads::boxed);
+        let source = Compression::detect(source).map_err(unusable)?;
+        let trailer = read_snapshot(source, Compression::Plain, "the request body", &mut builder).map_err(unusable)?;
+        let zxid = trailer.last_zxid.or_else(|| trailer.end_zxid()).unwrap_or(Zxid::ZERO);
+        if zxid.0 < 0 || zxid.epoch() == Epoch::MAX {
+            return Err(unusable(format!("its last zxid is {zxid}, and there is no epoch after it")));
+        }
+        builder.snapshot_loaded(zxid);
+        let expected = trailer.digest.filter(|digest| digest.version == TxnDigest::VERSION && digest.zxid > Zxid::ZERO);
+        // Apache may apply txns while it writes a snapshot. Here no log follows that would correct the tree, so the digests may
+        // differ.
+        if let (Some(expected), Some(found)) = (expected, builder.digest())
+            && expected.tree != found
+        {
+            tracing::warn!(
+                target: LOG_TARGET,
+                said = expected.tree,
+                found,
+                "the digest in the restored snapshot does not match its tree; check the data"
+            );
+        }
+        Ok(builder)
+    }
+}
+
+fn unusable(error: impl ToString) -> BackupCommandError {
+    BackupCommandError::Unusable(error.to_string())
+}
+
+fn is_stopping() -> BackupCommandError {
+    BackupCommandError::NotNow("the server is stopping".to_owned())
+}
+
+fn failed(error: impl ToString) -> BackupCommandError {
+    BackupCommandError::Failed(error.to_string())
+}

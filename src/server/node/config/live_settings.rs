@@ -1,0 +1,82 @@
+//! Gives new settings to the parts of a running server. `Config::reloaded` decides which settings can differ.
+
+use std::sync::Arc;
+
+use super::peer_config::peer_limits;
+use super::settings::{ServerSettings, SettingsError};
+use crate::config::{AcceptedLogins, Config, DynamicConfig, HostResources, QuorumSaslConfig};
+use crate::database::auth::sasl::{SaslLogins, SaslMechanism};
+use crate::database::pipeline::ClientLimits;
+use crate::metrics::SettingsTrust;
+use crate::net::ClientContext;
+use crate::replication::peer::{Input, ReloadedSettings};
+use crate::server::admin::{ServerView, announce};
+use crate::server::node::event_loop::EventLoopHandle;
+
+/// The parts of a running server whose settings a reload changes.
+#[derive(Clone)]
+pub struct LiveSettings {
+    pub(in crate::server::node) view: ServerView,
+    pub(in crate::server::node) clients: Arc<ClientContext>,
+    pub(in crate::server::node) event_loop: EventLoopHandle,
+    /// What the server has divided at its start, and what has set that limit. The limits of the cgroup may have changed since, but
+    /// the threads and the queues keep their shares.
+    pub(in crate::server::node) host: (HostResources, &'static str),
+}
+
+impl LiveSettings {
+    /// The members of the ensemble now; `None` on a standalone server.
+    #[must_use]
+    pub fn committed_members(&self) -> Option<DynamicConfig> {
+        let text = self.view.role_status.read().membership.as_ref()?.committed().text();
+        DynamicConfig::parse("the committed configuration", &text).ok()
+    }
+
+    /// What the server reports.
+    #[must_use]
+    pub const fn view(&self) -> &ServerView {
+        &self.view
+    }
+
+    /// Translates a configuration for [`LiveSettings::apply`].
+    ///
+    /// # Errors
+    /// See [`SettingsError`].
+    pub fn translate(&self, config: &Config) -> Result<ServerSettings, SettingsError> {
+        let (in_effect, mut config) = (Arc::new(config.clone()), config.clone());
+        // These cannot change, and an unreadable keytab must not keep a new password from applying.
+        config.sasl.quorum = QuorumSaslConfig::default();
+        config.sasl.logins.take_if(|logins| matches!(logins, AcceptedLogins::Kerberos(_)));
+        Ok(ServerSettings { config: in_effect, ..ServerSettings::on_host(&config, self.host)? })
+    }
+
+    /// Applies the settings. It waits for the event loop, so it must not be called on the event loop's thread.
+    pub fn apply(&self, settings: &ServerSettings, trust: SettingsTrust) {
+        let (view, config) = (&self.view, &settings.config);
+        let (old, old_auth) = (view.settings.get(), Arc::clone(view.database.read().auth()));
+        // What has come from the Kerberos files stays, with the keytab and the replay cache.
+        let mut auth = settings.auth.clone();
+        auth.sasl.names.clone_from(&old_auth.sasl.names);
+        if matches!(old_auth.sasl.logins, Some(SaslLogins { mechanism: SaslMechanism::Gssapi(_), .. })) {
+            auth.sasl.logins.clone_from(&old_auth.sasl.logins);
+        }
+        let auth = Arc::new(if trust >= SettingsTrust::Salvaged { auth.without_operators() } else { auth });
+        self.event_loop.send(Input::NewSettings(Box::new(ReloadedSettings {
+            settings: Arc::clone(config),
+            auth: Arc::clone(&auth),
+            limits: peer_limits(settings),
+            database_limits: settings.database_limits(),
+        })));
+        view.settings.set(Arc::clone(config));
+        self.clients.limits.set(ClientLimits::new(&settings.config));
+        self.clients.admission.configure(config);
+        view.throttles.configure(config);
+        // A query runs after the inputs that were sent before it.
+        self.event_loop.inspect(|_| ());
+        view.statistics.unread.limit(view.database.read().unread_bytes_max());
+        view.connections.cut_if(auth.evicts(&old_auth));
+        if old.quorum.leader_priority != config.quorum.leader_priority {
+            announce(view);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Builds the configuration of the peer, the server's sans-I/O state machine.
+
+use std::sync::Arc;
+
+use super::settings::ServerSettings;
+use crate::database::pipeline::SharedDatabase;
+use crate::metrics::Metrics;
+use crate::replication::peer::{PeerConfig, PeerLimits};
+use crate::wire::ids::Sid;
+
+/// A standalone server issues session ids as server 1 (CL-08).
+const STANDALONE_SID: Sid = Sid(1);
+/// Apache's leaders step down before they use the last zxid of an epoch (EN-17).
+const EPOCH_TXNS_MAX: u32 = u32::MAX - 1;
+
+pub(crate) const fn peer_limits(settings: &ServerSettings) -> PeerLimits {
+    PeerLimits {
+        data: Some(settings.budget.data),
+        replaced_tree_bytes_max: settings.budget.replaced_tree,
+        history_bytes_max: settings.budget.history,
+    }
+}
+
+pub(crate) fn peer_config(
+    settings: &ServerSettings,
+    database: &SharedDatabase,
+    metrics: &Arc<Metrics>,
+    seed: u64,
+) -> PeerConfig {
+    PeerConfig {
+        sid: settings.ensemble.as_ref().map_or(STANDALONE_SID, |ensemble| ensemble.me),
+        settings: Arc::clone(&settings.config),
+        auth: Arc::clone(database.read().auth()),
+        epoch_txns_max: settings.ensemble.as_ref().map(|_| EPOCH_TXNS_MAX),
+        metrics: Arc::clone(metrics),
+        limits: peer_limits(settings),
+        seed,
+        ensemble: settings.ensemble.as_ref().map(|ensemble| ensemble.config.clone()),
+    }
+}

@@ -1,0 +1,404 @@
+//! The event loop: the only task that calls the peer. It feeds inputs to the peer one at a time and executes the outputs.
+//!
+//! It shares its thread with the connections to other servers. If one thread is enough for the clients, their connections run
+//! there as well: then the event loop gets the requests of all connections in one turn, and no other thread has to be woken for
+//! the responses.
+
+pub(super) mod output_executor;
+pub(super) mod role_times;
+pub(super) mod threads;
+mod ticker;
+mod work_times;
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc::channel;
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+use tokio::runtime::{Handle, RuntimeMetrics};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::task::yield_now;
+
+use self::output_executor::OutputExecutor;
+use self::ticker::Ticker;
+use self::work_times::WorkTimer;
+use super::clock::millis;
+use super::files::restart_files::CommittedZxidFile;
+use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
+use crate::metrics::BasicSummary;
+use crate::net::{ClientEventSink, Clock, FlowPermit, PeerInputSink};
+use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, QuorumPeer, StateMachine, VoterTooSmall};
+use crate::replication::zab::Ensemble;
+use crate::server::admin::EventLoopQueries;
+use crate::time::{self, Millis, Now, earliest};
+use crate::wire::ids::{ConnectionId, Zxid};
+
+/// The maximum number of messages that the event loop takes from its queue at once.
+const INPUTS_MAX: usize = 1024;
+/// How often the event loop lets other tasks of its thread run before it handles its inputs, while they add new ones.
+const YIELDS_MAX: usize = 4;
+/// After about this time the event loop handles its inputs in any case.
+const YIELD_MAX: Millis = Millis(2);
+/// The event loop wakes up at least this often.
+const IDLE_INTERVAL: Millis = Millis(1000);
+/// The same while ACKs are delayed.
+const PACING_INTERVAL: Millis = Millis(10);
+
+/// How often the event loop closes connections that have opened no session in time. Apache rounds their time limit up to ten
+/// seconds.
+const SESSIONLESS_CHECK_INTERVAL: Millis = Millis(1000);
+
+/// Reads or changes the peer between two inputs, for another thread.
+type PeerQuery = Box<dyn FnOnce(&mut QuorumPeer) + Send>;
+
+enum Message {
+    Input(Input),
+    /// An input with a permit. The permit is dropped when the input is handled and the log is not far behind.
+    WithPermit(Input, FlowPermit),
+    Query(PeerQuery),
+    FileQuery(PeerQuery),
+    /// Finish the requests in flight, then stop.
+    Stop,
+}
+
+/// Sends messages to the event loop.
+#[derive(Clone, Debug)]
+pub struct EventLoopHandle {
+    sender: UnboundedSender<Message>,
+    thread: RuntimeMetrics,
+}
+
+impl EventLoopHandle {
+    /// Returns a handle and the queue that the event loop reads. It will run on `thread`.
+    #[must_use]
+    pub fn new(thread: &Handle) -> (Self, EventLoopInbox) {
+        let (sender, receiver) = unbounded_channel();
+        (Self { sender, thread: thread.metrics() }, EventLoopInbox { receiver })
+    }
+
+    /// Sends the peer an input. After the event loop has stopped, this does nothing.
+    pub fn send(&self, input: Input) {
+        let _ended = self.sender.send(Message::Input(input));
+    }
+
+    /// Calls `query` with the peer and returns the result, or `None` after the event loop has stopped. It waits for the event
+    /// loop, so it must not be called on the event loop's thread.
+    pub fn inspect<T: Send + 'static>(&self, query: impl FnOnce(&mut QuorumPeer) -> T + Send + 'static) -> Option<T> {
+        self.ask(Message::Query, query)
+    }
+
+    /// The same for a caller that goes on to read or write files. It waits until they are as the peer assumes, unless that needs
+    /// space on the disk.
+    pub(super) fn inspect_files<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&mut QuorumPeer) -> T + Send + 'static,
+    ) -> Option<T> {
+        self.ask(Message::FileQuery, query)
+    }
+
+    fn ask<T: Send + 'static>(
+        &self,
+        kind: fn(PeerQuery) -> Message,
+        query: impl FnOnce(&mut QuorumPeer) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (sender, receiver) = channel();
+        let query = Box::new(move |peer: &mut QuorumPeer| {
+            let _gone = sender.send(query(peer));
+        });
+        self.sender.send(kind(query)).ok()?;
+        receiver.recv().ok()
+    }
+
+    /// Returns the function that the ticker calls at the peer's deadlines.
+    pub(super) fn tick(&self) -> impl Fn() + Send + 'static {
+        let event_loop = self.clone();
+        move || event_loop.send(Input::Tick)
+    }
+
+    /// Tells the event loop to finish the requests in flight and to stop.
+    pub fn stop(&self) {
+        let _ended = self.sender.send(Message::Stop);
+    }
+}
+
+impl ClientEventSink for EventLoopHandle {
+    fn connect(&self, connection: Arc<ClientConnection>, request: SessionRequest) {
+        self.send(Input::Connect(connection, request));
+    }
+
+    fn write(&self, requests: Vec<WriteRequest>) {
+        self.send(Input::Writes(requests));
+    }
+
+    fn connection_closed(&self, connection: ConnectionId) {
+        self.send(Input::Disconnected(connection));
+    }
+}
+
+impl PeerInputSink for EventLoopHandle {
+    fn send(&self, input: Input) {
+        self.send(input);
+    }
+
+    fn send_with_permit(&self, input: Input, permit: FlowPermit) {
+        let _ended = self.sender.send(Message::WithPermit(input, permit));
+    }
+}
+
+impl EventLoopQueries for EventLoopHandle {
+    fn send(&self, input: Input) {
+        self.send(input);
+    }
+
+    fn report(&self) -> PeerCounters {
+        self.inspect(|peer| peer.report()).unwrap_or_default()
+    }
+
+    fn expiry_sets(&self) -> ExpirySets {
+        self.inspect(|peer| peer.expiry_sets()).unwrap_or_default()
+    }
+
+    fn too_small_voter(&self, next: Ensemble) -> Option<VoterTooSmall> {
+        self.inspect(move |peer| peer.check_voter_sizes(&next))?.err()
+    }
+
+    fn busy_time(&self) -> Duration {
+        self.thread.worker_total_busy_duration(0)
+    }
+
+    fn reset(&self) {
+        self.inspect(QuorumPeer::reset_report);
+    }
+}
+
+/// The queue of the event loop's messages.
+#[derive(Debug)]
+pub struct EventLoopInbox {
+    receiver: UnboundedReceiver<Message>,
+}
+
+impl EventLoopInbox {
+    /// Waits for the next messages. Returns `None` if no sender is left.
+    async fn next(&mut self, clock: &dyn Clock) -> Option<Inputs> {
+        let mut inputs = Inputs::default();
+        inputs.add(self.receiver.recv().await?);
+        let began_at = clock.now().instant;
+        // Other tasks of this thread may have requests to add, or responses to send. They run first: the log then gets larger
+        // batches.
+        for _ in 0..YIELDS_MAX {
+            yield_now().await;
+            if !inputs.take_waiting(&mut self.receiver) || clock.now().instant > began_at + YIELD_MAX {
+                break;
+            }
+        }
+        Some(inputs)
+    }
+}
+
+/// The event loop: take inputs, let the peer handle them, carry out its outputs.
+pub(super) struct EventLoop {
+    peer: QuorumPeer,
+    executor: OutputExecutor,
+    committed_zxid: CommittedZxidFile,
+    clock: Arc<dyn Clock>,
+    ticker: Ticker,
+    /// The last zxid that was announced to backups as readable from the log.
+    announced: Zxid,
+    /// How many requests were prepared since outputs were last executed.
+    prepared: u64,
+}
+
+impl EventLoop {
+    /// Starts the ticker. The loop itself begins with [`EventLoop::run`].
+    ///
+    /// # Errors
+    /// If the ticker thread cannot be started.
+    pub(super) fn new(
+        peer: QuorumPeer,
+        executor: OutputExecutor,
+        committed_zxid: CommittedZxidFile,
+        clock: Arc<dyn Clock>,
+    ) -> io::Result<Self> {
+        let ticker = Ticker::start(Arc::clone(&clock), executor.event_loop.tick(), stand_in(&executor))?;
+        Ok(Self { peer, executor, committed_zxid, clock, ticker, announced: Zxid::ZERO, prepared: 0 })
+    }
+
+    /// Runs until the server is told to stop and no request is in flight.
+    pub(super) async fn run(mut self, mut inbox: EventLoopInbox) {
+        let (mut permits, mut file_queries) = (Vec::new(), Vec::new());
+        let (mut stopping, mut sessionless_check_at) = (false, time::Instant::ORIGIN);
+        loop {
+            self.carry_out();
+            self.peer.wake_clients();
+            let write_at = self.follow_files(&mut file_queries);
+            if !self.executor.is_log_behind(self.peer.sync_backlog_bytes()) {
+                permits.clear();
+            }
+            if stopping && self.peer.is_idle(self.clock.now()) {
+                break;
+            }
+            self.ticker.tick_at(earliest(self.due(), write_at));
+            let Some(mut inputs) = inbox.next(&*self.clock).await else { break };
+            stopping |= inputs.stop;
+            let now = self.clock.now();
+            self.record_heartbeat(now.instant);
+            if let Some(ensemble) = &mut self.executor.ensemble {
+                ensemble.quorum.pace(now.instant, &mut inputs.list);
+            }
+            for input in inputs.list {
+                self.handle(now, input);
+            }
+            if self.peer.next_deadline().is_some_and(|at| at <= now.instant) {
+                self.handle(now, Input::Tick);
+            }
+            if !permits.is_empty() {
+                self.peer.handle(now, Input::PeerInputPaused);
+            }
+            permits.extend(inputs.permits);
+            if now.instant >= sessionless_check_at {
+                sessionless_check_at = now.instant + SESSIONLESS_CHECK_INTERVAL;
+                let (clients, mut wake) = (&self.executor.clients, Vec::new());
+                let timeout = Millis(clients.limits.get().settings.sessionless_ms);
+                clients.connections.expire_sessionless(timeout, now.instant);
+                clients.database.read().fit_clients_beside_tree(&clients.statistics.unread, &mut wake);
+                clients.statistics.unread.close_stalled(&mut wake);
+                wake.into_iter().for_each(Waker::wake);
+            }
+            for query in inputs.queries {
+                query(&mut self.peer);
+            }
+            file_queries.extend(inputs.file_queries);
+        }
+        if self.executor.stop().await {
+            self.committed_zxid.finish(self.peer.known_committed());
+        }
+    }
+
+    /// Does what has to wait for the work on files. Returns when `committedZxid` is due again.
+    fn follow_files(&mut self, queries: &mut Vec<PeerQuery>) -> Option<time::Instant> {
+        if !queries.is_empty() && (self.executor.files.is_idle() || self.executor.metrics.pulse.disk_is_full()) {
+            queries.drain(..).for_each(|query| query(&mut self.peer));
+            self.carry_out();
+        }
+        if !self.executor.files.are_current() {
+            return None;
+        }
+        self.announce_history();
+        self.committed_zxid.update(self.peer.known_committed(), self.clock.now().instant)
+    }
+
+    /// Records a heartbeat for the probes, with the progress of the log thread.
+    fn record_heartbeat(&self, now: time::Instant) {
+        let metrics = &self.executor.metrics;
+        let flushed = metrics.basic(BasicSummary::sync_processor_batch_size).sum();
+        let files = &self.executor.files;
+        metrics.pulse.beat(now, !files.is_idle() || files.waiting_bytes() > 0, flushed);
+    }
+
+    /// Wakes backups that wait for the next txn, if there is one.
+    fn announce_history(&mut self) {
+        let upto = self.peer.committed_on_disk();
+        if upto != self.announced {
+            self.announced = upto;
+            self.executor.history_changed.notify_waiters();
+        }
+    }
+
+    /// Lets the peer handle an input, and measures how long it works on writes.
+    fn handle(&mut self, now: Now, input: Input) {
+        let metrics = &self.executor.metrics;
+        let timer = WorkTimer::start(metrics);
+        self.peer.handle(now, input);
+        let waiting = self.executor.clients.statistics.outstanding.load(Relaxed);
+        let has_observers = || {
+            let role_status = self.executor.role_status.read();
+            role_status.mode == Mode::Follower && !role_status.learners.is_empty()
+        };
+        self.prepared += timer.stop(metrics, waiting.max(0).unsigned_abs(), has_observers);
+    }
+
+    fn carry_out(&mut self) {
+        let began = (self.prepared > 0).then(Instant::now);
+        while let Some(output) = self.peer.poll_output() {
+            self.executor.carry_out(output);
+        }
+        if let Some(began) = began {
+            let each_ms = millis(began.elapsed()) / self.prepared;
+            let metric = self.executor.metrics.basic(BasicSummary::proposal_process_time);
+            metric.add_times(each_ms, std::mem::take(&mut self.prepared));
+        }
+    }
+
+    fn due(&self) -> time::Instant {
+        let paces = self.executor.ensemble.as_ref().is_some_and(|ensemble| ensemble.quorum.delays_acks());
+        let idle = self.clock.now().instant + if paces { PACING_INTERVAL } else { IDLE_INTERVAL };
+        self.peer.next_deadline().map_or(idle, |at| at.min(idle))
+    }
+}
+
+/// Returns what the ticker's thread calls while the event loop is late. It keeps the other members from giving up a server that is
+/// busy with one long txn, but not one that hangs (rule F5 of docs/replication.md).
+fn stand_in(executor: &OutputExecutor) -> impl FnMut() + Send + 'static {
+    let signs_of_life = executor.ensemble.as_ref().map(|ensemble| ensemble.quorum.signs_of_life());
+    let metrics = Arc::clone(&executor.metrics);
+    let mut last_turn_at = time::Instant::ORIGIN;
+    let mut last_steps = 0;
+    move || {
+        let turn_at = metrics.pulse.now();
+        let steps = metrics.pulse.steps();
+        // Steps from an earlier turn of the loop do not show that it still works.
+        let is_working = turn_at == last_turn_at && steps != last_steps;
+        if is_working && let Some(signs_of_life) = &signs_of_life {
+            signs_of_life.send();
+        }
+        last_turn_at = turn_at;
+        last_steps = steps;
+    }
+}
+
+#[derive(Default)]
+struct Inputs {
+    list: Vec<Input>,
+    queries: Vec<PeerQuery>,
+    file_queries: Vec<PeerQuery>,
+    permits: Vec<FlowPermit>,
+    stop: bool,
+}
+
+impl Inputs {
+    /// Takes the waiting messages. Returns whether there were any.
+    fn take_waiting(&mut self, receiver: &mut UnboundedReceiver<Message>) -> bool {
+        for count in 0..INPUTS_MAX {
+            match receiver.try_recv() {
+                Ok(message) => self.add(message),
+                Err(_) => return count > 0,
+            }
+        }
+        true
+    }
+
+    /// Adds a message. Consecutive writes become one input.
+    fn add(&mut self, message: Message) {
+        match message {
+            Message::Input(Input::Writes(more)) => match self.list.last_mut() {
+                Some(Input::Writes(writes)) => writes.extend(more),
+                _ => self.list.push(Input::Writes(more)),
+            },
+            // After each batch of inputs the loop checks the deadline itself.
+            Message::Input(Input::Tick) => {}
+            Message::Input(input) => self.list.push(input),
+            Message::WithPermit(input, permit) => {
+                self.list.push(input);
+                self.permits.push(permit);
+            }
+            Message::Query(query) => self.queries.push(query),
+            Message::FileQuery(query) => self.file_queries.push(query),
+            Message::Stop => {
+                self.stop = true;
+                self.list.push(Input::Stop);
+            }
+        }
+    }
+}

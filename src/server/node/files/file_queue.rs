@@ -1,0 +1,115 @@
+//! Carries out the peer's work on files in order, without making the event loop wait for the disk.
+//!
+//! Work that blocks goes to a thread, and so does everything after it until that thread is idle again. So while a server only
+//! appends to its log, no other thread is involved.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
+use std::thread;
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
+
+use super::file_executor::FileExecutor;
+use crate::free_pages;
+use crate::metrics::Metrics;
+use crate::replication::peer::{FileWork, Input, Output};
+
+/// How often a server that stops checks whether the work on its files waits for space.
+const FULL_DISK_CHECK: Duration = Duration::from_millis(100);
+
+pub(crate) struct FileQueue {
+    shared: Arc<SharedFiles>,
+    to_thread: Sender<Output>,
+    metrics: Arc<Metrics>,
+}
+
+struct SharedFiles {
+    /// The thread holds this lock while it works.
+    executor: Mutex<FileExecutor>,
+    queued: Mutex<Queued>,
+    idle: Condvar,
+}
+
+/// What the thread has not finished.
+#[derive(Default)]
+struct Queued {
+    outputs: usize,
+    txn_bytes: usize,
+}
+
+impl FileQueue {
+    /// Starts the thread.
+    pub(crate) fn start(executor: FileExecutor) -> io::Result<Self> {
+        let (event_loop, metrics) = (executor.event_loop.clone(), Arc::clone(&executor.snapshots.metrics));
+        let shared =
+            Arc::new(SharedFiles { executor: Mutex::new(executor), queued: Mutex::default(), idle: Condvar::new() });
+        let ((to_thread, outputs), files) = (channel(), Arc::clone(&shared));
+        thread::Builder::new().name("files".to_owned()).spawn(move || {
+            for output in outputs {
+                let bytes = txn_bytes(&output);
+                files.executor.lock().carry_out(output);
+                let mut queued = files.queued.lock();
+                (queued.outputs, queued.txn_bytes) = (queued.outputs - 1, queued.txn_bytes - bytes);
+                if queued.outputs == 0 {
+                    files.idle.notify_all();
+                    event_loop.send(Input::Tick);
+                    drop(queued);
+                    free_pages::free_now();
+                }
+            }
+        })?;
+        Ok(Self { shared, to_thread, metrics })
+    }
+
+    pub(crate) fn carry_out(&self, output: Output) {
+        let mut queued = self.shared.queued.lock();
+        if queued.outputs == 0 && output.file_work() == Some(FileWork::Starts) {
+            return self.shared.executor.lock().carry_out(output);
+        }
+        (queued.outputs, queued.txn_bytes) = (queued.outputs + 1, queued.txn_bytes + txn_bytes(&output));
+        let _outlives_the_sender = self.to_thread.send(output);
+    }
+
+    /// Whether the files are as the peer assumes, except for the end of the log.
+    pub(crate) fn are_current(&self) -> bool {
+        self.is_idle() && !self.shared.executor.lock().has_failed
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.shared.queued.lock().outputs == 0
+    }
+
+    /// Returns whether the thread has become idle within `timeout`.
+    pub(crate) fn wait_until_idle(&self, timeout: Duration) -> bool {
+        !self
+            .shared
+            .idle
+            .wait_while_for(&mut self.shared.queued.lock(), |queued| queued.outputs > 0, timeout)
+            .timed_out()
+    }
+
+    /// Bytes of txns that are not durable yet. While the thread works, only those behind that work are known.
+    pub(crate) fn waiting_bytes(&self) -> usize {
+        let queued = self.shared.queued.lock();
+        if queued.outputs == 0 { self.shared.executor.lock().log.waiting_bytes() } else { queued.txn_bytes }
+    }
+
+    /// Finishes all work and the log. Returns false if some of it waits for space, or has failed.
+    pub(crate) fn finish(&self) -> bool {
+        while !self.wait_until_idle(FULL_DISK_CHECK) {
+            if self.metrics.pulse.disk_is_full() {
+                return false;
+            }
+        }
+        let mut executor = self.shared.executor.lock();
+        executor.log.stop_writer();
+        executor.log.last_logged.finish();
+        !executor.has_failed
+    }
+}
+
+fn txn_bytes(output: &Output) -> usize {
+    if let Output::Append(txns) = output { txns.iter().map(|(_, txn)| txn.len()).sum() } else { 0 }
+}

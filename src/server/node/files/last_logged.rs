@@ -1,0 +1,160 @@
+//! Keeps the files `lastLoggedZxid` and `flushedZxid` up to date. They tell the next start how far this server has logged, so that
+//! the start notices missing txns. The log thread never waits for them.
+
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::database::storage::flushed_zxid::{FLUSHED_FILE, write_flushed};
+use crate::database::storage::last_logged::{
+    LAST_LOGGED_FILE, read_last_logged, remove_last_logged, write_last_logged,
+};
+use crate::database::storage::{Dir, Disk};
+use crate::disk::RealDisk;
+use crate::wire::ids::Zxid;
+use crate::workers::FILE_WORK;
+
+const LOG_TARGET: &str = "zkd::server::node::last_logged";
+
+/// `flushedZxid` is written at most this often.
+const FLUSHED_EVERY: Duration = Duration::from_millis(100);
+/// It is flushed at most this often, and at most this long after a write. Otherwise the kernel would keep it for half a minute.
+const SYNCED_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct LastLoggedFile {
+    disk: Arc<RealDisk>,
+    data_log_dir: String,
+    /// `forceSync`. Without it a power cut can remove txns that were reported as durable; the next start must not count them as
+    /// missing.
+    force_sync: bool,
+    /// The last txn on stable storage.
+    durable: AtomicI64,
+    /// Held while the file is written and while the log is truncated: the file must not name txns that were truncated.
+    writing: Mutex<()>,
+    /// The thread that writes `flushedZxid`.
+    follower: OnceLock<Thread>,
+}
+
+impl LastLoggedFile {
+    pub(crate) fn new(disk: Arc<RealDisk>, data_log_dir: &Path, force_sync: bool) -> Arc<Self> {
+        let data_log_dir = data_log_dir.display().to_string();
+        Arc::new(Self {
+            disk,
+            data_log_dir,
+            force_sync,
+            durable: AtomicI64::new(0),
+            writing: Mutex::new(()),
+            follower: OnceLock::new(),
+        })
+    }
+
+    /// Starts the thread that writes `flushedZxid`.
+    pub(crate) fn follow_log(self: &Arc<Self>) -> io::Result<()> {
+        let this = Arc::downgrade(self);
+        let work = move || {
+            let mut synced = None;
+            let mut sync_at = Instant::now() + SYNCED_EVERY;
+            while let Some(this) = this.upgrade() {
+                let written = Some(this.write_flushed());
+                if synced.is_none() {
+                    // The start has recorded this zxid in `lastLoggedZxid`.
+                    synced = written;
+                }
+                if written != synced && Instant::now() >= sync_at {
+                    // A failure is reported with `lastLoggedZxid`, like one of the write.
+                    let _lower_bound = this.disk.sync_file(Dir::Logs, FLUSHED_FILE);
+                    synced = written;
+                    sync_at = Instant::now() + SYNCED_EVERY;
+                }
+                drop(this);
+                thread::sleep(FLUSHED_EVERY);
+                if written == synced {
+                    thread::park();
+                } else {
+                    thread::park_timeout(sync_at.saturating_duration_since(Instant::now()));
+                }
+            }
+        };
+        let thread = thread::Builder::new().name("flushed-zxid".to_owned()).spawn(work)?;
+        self.follower.get_or_init(|| thread.thread().clone());
+        Ok(())
+    }
+
+    /// Returns the zxid that it has written.
+    fn write_flushed(&self) -> Zxid {
+        let _one_at_a_time = self.writing.lock();
+        let durable = Zxid(self.durable.load(Relaxed));
+        // A directory that cannot be written is reported with `lastLoggedZxid`, which is written less often.
+        let _lower_bound = write_flushed(&*self.disk, durable);
+        durable
+    }
+
+    /// Notes that the log thread has written every txn up to `zxid`.
+    pub(crate) fn note_logged(&self, zxid: Zxid) {
+        if self.force_sync {
+            self.note_durable(zxid);
+            self.follower.get().into_iter().for_each(Thread::unpark);
+        }
+    }
+
+    /// Notes that every txn up to `zxid` is on stable storage. The file itself is written later.
+    pub(crate) fn note_durable(&self, zxid: Zxid) {
+        self.durable.fetch_max(zxid.0, Relaxed);
+    }
+
+    /// Writes the file. If that fails, the server continues, but its next start may not detect missing logs.
+    pub(crate) fn write(&self) {
+        self.write_flushed();
+        let _one_at_a_time = self.writing.lock();
+        if let Err(error) = write_last_logged(&*self.disk, Zxid(self.durable.load(Relaxed)), &self.data_log_dir) {
+            tracing::warn!(
+                target: LOG_TARGET,
+                "cannot write {LAST_LOGGED_FILE}: {error}; until it is written, a start may not notice that logs are missing"
+            );
+        }
+    }
+
+    /// The log is finished, so `lastLoggedZxid` is exact from now on, also in a copy of the directories.
+    pub(crate) fn finish(&self) {
+        self.write();
+        let _only_a_lower_bound = self.while_truncating(|| self.disk.remove(Dir::Logs, FLUSHED_FILE));
+    }
+
+    /// Writes the file again if it cannot be parsed, or names a txn that was not logged. Returns whether it was damaged.
+    pub(crate) fn rewrite_if_damaged(&self) -> io::Result<bool> {
+        let _one_at_a_time = self.writing.lock();
+        let (files, durable) = (read_last_logged(&*self.disk)?, Zxid(self.durable.load(Relaxed)));
+        let is_damaged = files.damaged || durable > Zxid::ZERO && files.last.is_some_and(|last| last.zxid > durable);
+        if is_damaged {
+            remove_last_logged(&*self.disk)?;
+            write_last_logged(&*self.disk, durable, &self.data_log_dir)?;
+        }
+        Ok(is_damaged)
+    }
+
+    /// Writes the file on another thread.
+    pub(crate) fn write_on_thread(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        if let Err(error) = FILE_WORK.begin(move || this.write()) {
+            tracing::warn!(
+                target: LOG_TARGET,
+                %error,
+                "cannot start a thread to write {LAST_LOGGED_FILE}; until it is written, a start may not notice \
+                 that logs are missing"
+            );
+        }
+    }
+
+    /// Forgets which txns are on stable storage, and truncates the log while nobody writes the file.
+    pub(crate) fn while_truncating<T>(&self, truncate: impl FnOnce() -> T) -> T {
+        let _one_at_a_time = self.writing.lock();
+        self.durable.store(0, Relaxed);
+        truncate()
+    }
+}

@@ -1,0 +1,300 @@
+//! The txn log of a running server: the thread that appends to it, and the changes to its files while that thread is stopped.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::mpsc;
+
+use super::last_logged::LastLoggedFile;
+use crate::config::MemoryBudget;
+use crate::database::storage::log_range::read_txns_between;
+use crate::database::storage::recovery::RecoveryOptions;
+use crate::database::storage::repair::RepairStep;
+use crate::database::storage::snapshot_files::list_snapshots;
+use crate::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
+use crate::database::storage::{Dir, Disk, Durable};
+use crate::database::tree::TreeOptions;
+use crate::disk::{LogOptions, LogReport, LogWriter, RealDisk, WaitedTxns, WriterThread, load_database};
+use crate::metrics::{AdvancedSummary, BasicSummary};
+use crate::replication::peer::{DatabaseLoader, Input, ReloadedDatabase};
+use crate::server::admin::ServerView;
+use crate::server::node::clock::millis;
+use crate::server::node::config::settings::ServerSettings;
+use crate::server::node::event_loop::EventLoopHandle;
+use crate::server::node::integrity::damaged_files::carry_out_repair;
+use crate::server::node::integrity::needed_files::NeededFiles;
+use crate::server::node::integrity::scrubber::ScrubTrigger;
+use crate::server::node::recovery::server_data::ServerData;
+use crate::time::Millis;
+use crate::wire::ids::{LinkId, Zxid};
+use crate::workers::FILE_WORK;
+
+const LOG_TARGET: &str = "zkd::server::node::log_files";
+
+/// A flush that takes longer may be the reason why a request is slow.
+const SLOW_FLUSH: Duration = Duration::from_millis(100);
+/// A learner can get at least this many bytes of txns from the log, even if the newest snapshot is small: reading them costs
+/// less than writing a snapshot.
+const SYNC_BYTES_MIN: u64 = 4 << 20;
+/// A learner gets at most this many bytes of txns from the log: all of them are in memory at once, and the leader closes the
+/// connection of a learner that has too much to receive.
+const SYNC_BYTES_MAX: u64 = 128 << 20;
+
+/// Receives what the log thread reports.
+type LogReports = Arc<dyn Fn(LogReport) + Send + Sync>;
+
+pub(crate) struct LogFiles {
+    pub(crate) disk: Arc<RealDisk>,
+    pub(crate) last_logged: Arc<LastLoggedFile>,
+    needed: Arc<NeededFiles>,
+    options: LogOptions,
+    recovery: RecoveryOptions,
+    tree: TreeOptions,
+    /// How many txns the server keeps in memory for learners.
+    history_txns: usize,
+    /// `snapshotSizeFactor`: a learner gets txns from the log up to this fraction of the newest snapshot's size.
+    sync_factor: f64,
+    budget: MemoryBudget,
+    reports: LogReports,
+    scrub: ScrubTrigger,
+    thread: WriterThread,
+    /// `None` while the writer is stopped.
+    writer: Option<LogWriter>,
+}
+
+impl LogFiles {
+    /// Starts the log thread.
+    ///
+    /// # Errors
+    /// If the system is out of threads or file descriptors.
+    pub(crate) fn open(
+        settings: &ServerSettings,
+        data: &ServerData,
+        reports: LogReports,
+        scrub: ScrubTrigger,
+    ) -> io::Result<Self> {
+        let mut log = Self {
+            disk: Arc::clone(&data.disk),
+            last_logged: Arc::clone(&data.last_logged),
+            needed: Arc::clone(&data.needed),
+            options: settings.log,
+            recovery: settings.recovery,
+            tree: data.tree,
+            history_txns: settings.history_txns(),
+            sync_factor: settings.ensemble.as_ref().and(settings.config.quorum.log_sync_factor).unwrap_or(0.0),
+            budget: settings.budget,
+            reports,
+            scrub,
+            thread: WriterThread::start()?,
+            writer: None,
+        };
+        log.start_writer()?;
+        Ok(log)
+    }
+
+    fn start_writer(&mut self) -> io::Result<()> {
+        let reports = Arc::clone(&self.reports);
+        let reports = Box::new(move |report| reports(report));
+        self.writer = Some(LogWriter::start(&self.thread, self.disk.log_dir().to_owned(), self.options, reports)?);
+        Ok(())
+    }
+
+    /// Writes everything that waits, and stops the log thread.
+    pub(crate) fn stop_writer(&mut self) {
+        if let Some(writer) = self.writer.take() {
+            writer.stop();
+        }
+    }
+
+    /// Appends txns. If the log thread has failed, it has reported why, and the server stops.
+    pub(crate) fn append(&self, txns: Vec<(Zxid, Bytes)>) {
+        let _reported = self.writer.as_ref().map(|writer| writer.append(txns));
+    }
+
+    /// Begins a new log file with the next txn.
+    pub(crate) fn roll(&self) {
+        let _reported = self.writer.as_ref().map(LogWriter::roll);
+    }
+
+    /// Bytes of txns that are not durable yet.
+    pub(crate) fn waiting_bytes(&self) -> usize {
+        self.writer.as_ref().map_or(0, LogWriter::waiting_bytes)
+    }
+
+    fn while_removing(&self, remove: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.needed.while_changing(&*self.disk, || self.last_logged.while_truncating(remove))
+    }
+
+    /// Removes the log and the snapshots above `zxid`, after a snapshot of the leader has replaced the database there.
+    pub(crate) fn discard_above(&mut self, zxid: Zxid) -> io::Result<()> {
+        self.stop_writer();
+        let plan = plan_cleanup_after_snapshot(&*self.disk, zxid, self.recovery.body_bytes_max)?;
+        tracing::info!(
+            target: LOG_TARGET,
+            %zxid, ?plan,
+            "removing logs and snapshots above this zxid: a snapshot of the leader has replaced the database"
+        );
+        self.while_removing(|| carry_out(&*self.disk, &plan))?;
+        self.last_logged.note_durable(zxid);
+        self.last_logged.write_on_thread();
+        self.start_writer()
+    }
+
+    /// Changes files for a repair.
+    pub(crate) fn repair(&mut self, step: &RepairStep) -> io::Result<()> {
+        if *step != RepairStep::SetAside {
+            return carry_out_repair(&self.disk, step);
+        }
+        self.stop_writer();
+        self.while_removing(|| carry_out_repair(&self.disk, step))?;
+        self.start_writer()
+    }
+
+    /// Removes the txns after `zxid` and loads the remaining database. Returns `None` if the files cannot restore the database
+    /// at `zxid`.
+    pub(crate) fn truncate(&mut self, zxid: Zxid) -> anyhow::Result<Option<ReloadedDatabase>> {
+        self.truncate_and(zxid, Self::load)
+    }
+
+    /// Loads the database again, from files that must reach the txn `last`.
+    pub(crate) fn reload(&mut self, last: Zxid) -> anyhow::Result<ReloadedDatabase> {
+        self.stop_writer();
+        let (found, database) = self.load()?;
+        anyhow::ensure!(found >= last, "the log ends at {found}, although it was flushed up to {last}");
+        self.start_writer()?;
+        Ok(database)
+    }
+
+    fn load(&self) -> anyhow::Result<(Zxid, ReloadedDatabase)> {
+        let mut loader = DatabaseLoader::new(self.tree, self.history_txns).keep_at_most(self.budget.history);
+        let recovered = load_database(&*self.disk, &self.recovery, &mut loader)?;
+        Ok((recovered.last_zxid, loader.into_reloaded(recovered.durable)))
+    }
+
+    /// Removes the txns after `zxid`. Returns `None` if the files cannot restore the database at `zxid`.
+    pub(crate) fn truncate_log(&mut self, zxid: Zxid) -> anyhow::Result<Option<Durable>> {
+        // The log thread has flushed everything before it stopped.
+        self.truncate_and(zxid, |_| Ok((zxid, Durable::after_flush(zxid))))
+    }
+
+    /// `then` runs before the log thread starts again. It returns the last txn in the log, and the result.
+    fn truncate_and<T>(
+        &mut self,
+        zxid: Zxid,
+        then: impl FnOnce(&Self) -> anyhow::Result<(Zxid, T)>,
+    ) -> anyhow::Result<Option<T>> {
+        self.stop_writer();
+        let result = match plan_truncation(&*self.disk, zxid, self.recovery.body_bytes_max)? {
+            Some(plan) => {
+                tracing::info!(target: LOG_TARGET, %zxid, ?plan, "removing txns above this zxid, which the leader does not have");
+                self.while_removing(|| carry_out(&*self.disk, &plan))?;
+                let (last, result) = then(self)?;
+                self.last_logged.note_durable(last);
+                self.last_logged.write_on_thread();
+                Some(result)
+            }
+            None => None,
+        };
+        self.start_writer()?;
+        Ok(result)
+    }
+
+    /// Reads the txns between two zxids for a learner, on another thread, and gives them to the event loop.
+    pub(crate) fn read_on_thread(&self, link: LinkId, from: Zxid, until: Zxid, event_loop: &EventLoopHandle) {
+        let (disk, factor, body_bytes_max) = (Arc::clone(&self.disk), self.sync_factor, self.recovery.body_bytes_max);
+        let (handle, affordable) = (event_loop.clone(), self.budget.learner_queues as u64 / 3);
+        let scrub = self.scrub.clone();
+        let work = move || {
+            let txns = sync_bytes_max(&*disk, factor)
+                .map_err(|error| error.to_string())
+                .and_then(|max| {
+                    read_txns_between(&*disk, from, until, max.min(affordable), body_bytes_max)
+                        .map_err(|error| error.to_string())
+                })
+                .unwrap_or_else(|error| {
+                    tracing::warn!(target: LOG_TARGET, error, "cannot read the log for a learner; sending it a snapshot instead");
+                    scrub.scrub_soon();
+                    None
+                });
+            handle.send(Input::LogRead(link, txns));
+        };
+        if let Err(error) = FILE_WORK.begin(work) {
+            tracing::error!(
+                target: LOG_TARGET,
+                %error,
+                "cannot start a thread to read the log for a learner; sending it a snapshot instead"
+            );
+            event_loop.send(Input::LogRead(link, None));
+        }
+    }
+}
+
+/// The maximum number of bytes of txns that a learner gets from the log: `factor` times the size of the newest snapshot, within
+/// bounds.
+fn sync_bytes_max(disk: &dyn Disk, factor: f64) -> io::Result<u64> {
+    let Some(newest) = list_snapshots(disk)?.into_iter().next() else { return Ok(SYNC_BYTES_MIN) };
+    let size = disk.size(Dir::Snapshots, &newest.name)?;
+    Ok(((size as f64 * factor) as u64).clamp(SYNC_BYTES_MIN, SYNC_BYTES_MAX))
+}
+
+/// Handles the reports of the log thread: passes them to the event loop, counts them, and stops the server if the log has failed.
+pub(crate) fn log_reports(
+    settings: &ServerSettings,
+    view: &ServerView,
+    data: &ServerData,
+    event_loop: &EventLoopHandle,
+    failures: &mpsc::Sender<String>,
+) -> LogReports {
+    let slow_ms = settings.log.fsync_warning_ms;
+    let (metrics, statistics) = (Arc::clone(&view.metrics), Arc::clone(&view.statistics));
+    let (last_logged, index) = (Arc::clone(&data.last_logged), Arc::clone(&data.log_index));
+    let (event_loop, failures, needed) = (event_loop.clone(), failures.clone(), Arc::clone(&data.needed));
+    let disk = Arc::clone(&data.disk);
+    Arc::new(move |report| match report {
+        LogReport::Durable { durable, txns, bytes, took, latency, new_file, waited, position, .. } => {
+            if let Some(position) = position {
+                index.note_written(position);
+            }
+            metrics.logged_bytes.fetch_add(bytes as u64, Relaxed);
+            last_logged.note_logged(durable.zxid());
+            needed.note_logged(&*disk, durable.zxid(), new_file);
+            if new_file.is_some() {
+                last_logged.write_on_thread();
+            }
+            statistics.flush_latency_ms.store(millis(latency), Relaxed);
+            metrics.sample(BasicSummary::fsynctime, millis(took));
+            statistics.slow_flushes.fetch_add(u64::from(millis(took) > slow_ms), Relaxed);
+            if took > SLOW_FLUSH {
+                statistics.activity.note_slow_flush(metrics.pulse.now(), Millis::from_duration(took));
+            }
+            metrics.sample(BasicSummary::sync_processor_batch_size, txns as u64);
+            for WaitedTxns { txns, time } in waited {
+                for (metric, time) in [
+                    (AdvancedSummary::sync_processor_queue_time_ms, time),
+                    (AdvancedSummary::sync_processor_queue_and_flush_time_ms, time + took),
+                ] {
+                    metrics.advanced(metric).add_times(millis(time), txns as u64);
+                }
+            }
+            event_loop.send(Input::Durable(durable));
+        }
+        LogReport::SizeLimit(_) => event_loop.send(Input::LogFileFull),
+        LogReport::Full(reason) => {
+            tracing::error!(target: LOG_TARGET, reason, "the disk is full: writes are refused until there is space again");
+            metrics.pulse.set_disk_full(true);
+            event_loop.send(Input::DiskFull(true));
+        }
+        LogReport::SpaceAgain => {
+            tracing::warn!(target: LOG_TARGET, "there is space on the disk again: accepting writes");
+            metrics.pulse.set_disk_full(false);
+            event_loop.send(Input::DiskFull(false));
+        }
+        LogReport::Failed(reason) => {
+            let _already_failed =
+                failures.try_send(format!("the transaction log failed, so no write can be made durable: {reason}"));
+        }
+    })
+}

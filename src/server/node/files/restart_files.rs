@@ -1,0 +1,194 @@
+//! Two small files that a server reads after a restart: `committedZxid`, the last txn in its log that was known to be committed,
+//! and the record of its ensemble. Apache servers ignore both.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::{self, JoinHandle};
+
+use crate::database::storage::disk::read_if_exists;
+use crate::database::storage::{Dir, Disk};
+use crate::disk::open_unshared;
+use crate::replication::zab::EnsembleRecord;
+use crate::time::{Instant, Millis};
+use crate::wire::ids::{Epoch, Zxid};
+
+const LOG_TARGET: &str = "zkd::server::node::restart_files";
+
+const COMMITTED_FILE: &str = "committedZxid";
+/// `committedZxid` is written at most this often. It is only a lower bound, so it may be a little old.
+const WRITE_EVERY: Millis = Millis(100);
+
+/// Reads the committed zxid and the ensemble record. A damaged zxid is ignored: it is only a lower bound. A damaged record is
+/// `None`: it may have named voters without which this server must not form a quorum. No txn is from a later epoch than
+/// `accepted`.
+///
+/// # Errors
+/// If a file exists and cannot be read.
+pub(crate) fn read_restart_files(disk: &dyn Disk, accepted: Epoch) -> io::Result<(Zxid, Option<EnsembleRecord>)> {
+    let is_possible = |zxid: &Zxid| (0..=accepted.max(0)).contains(&zxid.epoch());
+    let committed = read_committed(disk)?.filter(is_possible).unwrap_or_else(|| {
+        tracing::warn!(target: LOG_TARGET, "committedZxid in the version-2 directory of dataDir is damaged, and is ignored");
+        Zxid::ZERO
+    });
+    let record = EnsembleRecord::load(disk)?.inspect_err(|why| {
+        tracing::warn!(
+            target: LOG_TARGET,
+            why,
+            "ensembleRecord in the version-2 directory of dataDir is damaged: in an ensemble this server does not vote \
+             until a leader has sent it the database"
+        );
+    });
+    Ok((committed, record.ok()))
+}
+
+/// Returns the last txn in the log that was known to be committed; 0 if it is unknown.
+///
+/// # Errors
+/// If the file exists and cannot be read.
+pub fn read_committed_zxid(disk: &dyn Disk) -> io::Result<Zxid> {
+    Ok(read_committed(disk)?.unwrap_or_default())
+}
+
+/// Records in a new database that its txns up to this one are committed.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn write_committed_zxid(disk: &dyn Disk, committed: Zxid) -> io::Result<()> {
+    disk.replace(Dir::Snapshots, COMMITTED_FILE, &mut |out| out.write_all(committed_text(committed).as_bytes()))
+        .map(drop)
+}
+
+/// It always has the same length, so that a new zxid overwrites the old one in place.
+fn committed_text(committed: Zxid) -> String {
+    format!("0x{:016x}\n", committed.0)
+}
+
+/// Returns `None` if the file is damaged.
+fn read_committed(disk: &dyn Disk) -> io::Result<Option<Zxid>> {
+    let bytes = read_if_exists(disk, Dir::Snapshots, COMMITTED_FILE)?;
+    // The file is never flushed, so a power cut can leave it without its first content.
+    let bytes = bytes.filter(|bytes| bytes.iter().any(|byte| *byte != 0));
+    Ok(bytes.map_or(Some(Zxid::ZERO), |bytes| String::from_utf8_lossy(&bytes).trim().parse().ok()))
+}
+
+/// Writes `committedZxid`. The file survives the end of the process; after a power cut its content may be some seconds old.
+/// A thread of its own does the writing: a leader whose event loop waits for the disk looks dead to its followers.
+pub(crate) struct CommittedZxidFile {
+    to_writer: Sender<Zxid>,
+    writer: JoinHandle<()>,
+    written: Zxid,
+    not_before: Instant,
+}
+
+impl CommittedZxidFile {
+    /// The file in `dir`, which contains `written`.
+    ///
+    /// # Errors
+    /// If the thread cannot be started.
+    pub(crate) fn start(dir: PathBuf, written: Zxid) -> io::Result<Self> {
+        let (to_writer, zxids) = channel();
+        let work = move || write_each(&dir.join(COMMITTED_FILE), &zxids);
+        let writer = thread::Builder::new().name("committed-zxid".to_owned()).spawn(work)?;
+        Ok(Self { to_writer, writer, written, not_before: Instant::ORIGIN })
+    }
+
+    /// Writes a new zxid. If the last write was only a moment ago, it returns the time at which the caller
+    /// has to call again.
+    pub(crate) fn update(&mut self, committed: Zxid, now: Instant) -> Option<Instant> {
+        if committed <= self.written {
+            return None;
+        }
+        if now < self.not_before {
+            return Some(self.not_before);
+        }
+        self.write(committed);
+        self.not_before = now + WRITE_EVERY;
+        None
+    }
+
+    /// Writes the last zxid before the server stops.
+    pub(crate) fn finish(mut self, committed: Zxid) {
+        if committed > self.written {
+            self.write(committed);
+        }
+        drop(self.to_writer);
+        let _reported = self.writer.join();
+    }
+
+    fn write(&mut self, committed: Zxid) {
+        self.written = committed;
+        let _reported = self.to_writer.send(committed);
+    }
+}
+
+/// Writes the newest zxid whenever there is one, until the sender is gone.
+fn write_each(path: &Path, zxids: &Receiver<Zxid>) {
+    let mut file = None;
+    while let Ok(first) = zxids.recv() {
+        if let Err(error) = write_in_place(&mut file, path, zxids.try_iter().last().unwrap_or(first)) {
+            tracing::warn!(
+                target: LOG_TARGET,
+                %error,
+                file = %path.display(),
+                "cannot record the last committed zxid; after a restart, this server may take longer to detect that other \
+                 servers have lost transactions"
+            );
+        }
+    }
+}
+
+fn write_in_place(file: &mut Option<File>, path: &Path, committed: Zxid) -> io::Result<()> {
+    // Somebody may have removed the file, or linked it into a copy.
+    file.take_if(|file| file.metadata().is_ok_and(|metadata| metadata.nlink() != 1));
+    let file = match file {
+        Some(file) => file,
+        none => none.insert(open_unshared(path, u64::MAX)?),
+    };
+    file.write_all_at(committed_text(committed).as_bytes(), 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::storage::MemoryDisk;
+
+    #[test]
+    fn the_committed_zxid_is_written_at_most_every_tenth_of_a_second_and_at_the_end() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let read = || std::fs::read_to_string(dir.path().join(COMMITTED_FILE)).unwrap_or_default();
+        let start = |written| CommittedZxidFile::start(dir.path().to_owned(), written).expect("a thread");
+        let mut file = start(Zxid(5));
+        assert_eq!(file.update(Zxid(5), Instant::from_millis(1000)), None);
+        file.finish(Zxid(5));
+        assert_eq!(read(), "", "nothing new");
+        let mut file = start(Zxid(5));
+        assert_eq!(file.update(Zxid::new(1, 7), Instant::from_millis(1000)), None);
+        assert_eq!(file.update(Zxid::new(1, 8), Instant::from_millis(1050)), Some(Instant::from_millis(1100)));
+        assert_eq!(file.update(Zxid::new(1, 9), Instant::from_millis(1100)), None);
+        file.finish(Zxid::new(1, 9));
+        assert_eq!(read(), "0x0000000100000009\n");
+        start(Zxid::new(1, 9)).finish(Zxid::new(1, 10));
+        assert_eq!(read(), "0x000000010000000a\n");
+    }
+
+    #[test]
+    fn files_are_read_again_and_a_damaged_record_is_not_taken_for_an_empty_one() {
+        let disk = MemoryDisk::new();
+        assert_eq!(read_restart_files(&disk, 1).expect("reads"), (Zxid::ZERO, Some(EnsembleRecord::default())));
+        disk.put(Dir::Snapshots, COMMITTED_FILE, "0x000000010000000a\n");
+        let mut record = EnsembleRecord::default();
+        record.epochs.begin(crate::replication::zab::EpochStart { epoch: 1, after: Zxid::ZERO, mark: 3 });
+        record.save(&disk).expect("writes");
+        assert_eq!(read_restart_files(&disk, 1).expect("reads"), (Zxid::new(1, 10), Some(record)));
+        for unwritten in ["", "\0\0\0"] {
+            disk.put(Dir::Snapshots, COMMITTED_FILE, unwritten);
+            assert_eq!(read_committed(&disk).expect("reads"), Some(Zxid::ZERO));
+        }
+        disk.put(Dir::Snapshots, COMMITTED_FILE, "ten");
+        disk.put(Dir::Snapshots, EnsembleRecord::FILE, "\u{fffd}");
+        assert_eq!(read_restart_files(&disk, 1).expect("reads"), (Zxid::ZERO, None));
+    }
+}

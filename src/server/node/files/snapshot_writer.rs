@@ -1,0 +1,162 @@
+//! Writes snapshots of the database while the server keeps serving.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::Instant;
+
+use super::last_logged::LastLoggedFile;
+use super::space_wait::SpaceWait;
+use crate::database::pipeline::SharedDatabase;
+use crate::database::storage::Durable;
+use crate::database::storage::compression::Compression;
+use crate::database::storage::disk::is_full;
+use crate::database::storage::snapshot::Trailer;
+use crate::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
+use crate::database::tree::WalkProgress;
+use crate::disk::{BackgroundPace, BackgroundSpeed, RealDisk};
+use crate::events::Event;
+use crate::metrics::{BasicSummary, Counter, Metrics};
+use crate::replication::peer::{Input, SnapshotStart};
+use crate::server::node::clock::millis;
+use crate::server::node::event_loop::EventLoopHandle;
+use crate::wire::ids::Zxid;
+use crate::workers::FILE_WORK;
+
+const LOG_TARGET: &str = "zkd::server::node::snapshot_writer";
+
+/// How many bytes of the tree are encoded under one shared lock. Txns are not applied meanwhile.
+const STEP_BYTES: usize = 16 * 1024;
+/// After a crash, all that was logged during an unfinished snapshot is replayed too. Once that is more than this many bytes, the
+/// snapshot is not throttled unless it has written [`LOG_FACTOR`] times as many as the rest.
+const LOG_SLACK_BYTES: u64 = 64 << 20;
+const LOG_FACTOR: u64 = 8;
+
+#[derive(Clone, Debug)]
+pub(crate) struct SnapshotTask {
+    pub(crate) disk: Arc<RealDisk>,
+    pub(crate) database: SharedDatabase,
+    pub(crate) compression: Compression,
+    /// `zookeeper.serializeLastProcessedZxid.enabled`.
+    pub(crate) last_zxid: bool,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) last_logged: Arc<LastLoggedFile>,
+}
+
+impl SnapshotTask {
+    /// Writes a snapshot that the peer has begun, on another thread, and tells the peer when it is done.
+    pub(crate) fn write_on_thread(&self, start: SnapshotStart, event_loop: &EventLoopHandle) {
+        let (this, handle, walk) = (self.clone(), event_loop.clone(), start.walk);
+        let work = move || {
+            let written = this.log_result(&start, || this.write_or_wait(&start, &handle));
+            if written.is_none() {
+                this.metrics.count(Counter::snapshot_error_count, 1);
+            }
+            handle.send(Input::SnapshotWritten(walk, written.map(|(durable, _)| durable)));
+        };
+        if let Err(error) = FILE_WORK.begin(work) {
+            tracing::error!(target: LOG_TARGET, %error, "cannot start a thread to write a snapshot; the server tries again later");
+            event_loop.send(Input::SnapshotWritten(walk, None));
+        }
+    }
+
+    /// Writes a snapshot at the start of the server, before the peer exists.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub(crate) fn write_now(&self, zxid: Zxid) -> io::Result<()> {
+        self.write_unchanging(zxid).map(drop)
+    }
+
+    /// Writes a database that stays at `zxid`, with a tree walk of its own.
+    fn write_unchanging(&self, zxid: Zxid) -> io::Result<u64> {
+        let mut head = Vec::new();
+        let (walk, digest) = {
+            let mut database = self.database.write();
+            (database.begin_transfer(&mut head), database.snapshot_digest())
+        };
+        let start = SnapshotStart { walk, zxid, digest, head, waits_for_space: false };
+        let written = self.write(&start, BackgroundSpeed::Normal);
+        self.database.write().end_snapshot(walk);
+        written
+    }
+
+    fn write_or_wait(&self, start: &SnapshotStart, event_loop: &EventLoopHandle) -> io::Result<u64> {
+        // A tree walk cannot be repeated.
+        let mut unused = Some(start);
+        let write = || match unused.take() {
+            Some(start) => self.write(start, BackgroundSpeed::Normal),
+            None => self.write_unchanging(start.zxid),
+        };
+        let may_fit = &|| !self.metrics.disk_space.lacks_snapshot_room.load(Relaxed);
+        SpaceWait { metrics: &self.metrics, event_loop, what: "a snapshot of its new database", may_fit }
+            .repeat(write, |error| start.waits_for_space && is_full(error))
+    }
+
+    /// Writes a snapshot and logs the result. Returns the proof that the file is complete and on stable storage, and its length
+    /// in bytes; `None` if it could not be written.
+    pub(crate) fn write_and_log(&self, start: &SnapshotStart, speed: BackgroundSpeed) -> Option<(Durable, u64)> {
+        self.log_result(start, || self.write(start, speed))
+    }
+
+    fn log_result(&self, start: &SnapshotStart, write: impl FnOnce() -> io::Result<u64>) -> Option<(Durable, u64)> {
+        let began = Instant::now();
+        match write() {
+            Ok(bytes) => {
+                let ms = millis(began.elapsed());
+                self.metrics.sample(BasicSummary::snapshottime, ms);
+                Event::SnapshotWritten { zxid: start.zxid, bytes, ms }.report();
+                // Before the peer learns of the snapshot: after that, the snapshot may be removed together with a part of the
+                // log.
+                self.last_logged.note_durable(start.zxid);
+                self.last_logged.write();
+                Some((Durable::after_flush(start.zxid), bytes))
+            }
+            // The log still has every txn. The peer begins the next snapshot after at most `snapCount` more.
+            Err(error) => {
+                tracing::error!(
+                    target: LOG_TARGET,
+                    zxid = %start.zxid, %error,
+                    "snapshot not written; the log has all txns, and the server tries again later"
+                );
+                None
+            }
+        }
+    }
+
+    fn write(&self, start: &SnapshotStart, speed: BackgroundSpeed) -> io::Result<u64> {
+        let file = SnapshotFile::new(start.zxid, self.compression);
+        let trailer = Trailer { digest: start.digest, last_zxid: self.last_zxid.then_some(start.zxid) };
+        let mut pace = BackgroundPace::new(&self.metrics, speed, Instant::now());
+        let logged_before = self.metrics.logged_bytes.load(Relaxed);
+        let is_urgent = |written: u64| {
+            let logged = self.metrics.logged_bytes.load(Relaxed).saturating_sub(logged_before);
+            logged > LOG_SLACK_BYTES + written / LOG_FACTOR
+                || self.metrics.disk_space.snapshot_is_urgent(logged)
+                || self.metrics.files.missing.lock().is_some()
+        };
+        write_snapshot(&*self.disk, &file, &mut |out| {
+            out.write_body(&start.head)?;
+            let (mut step, mut written) = (Vec::with_capacity(STEP_BYTES * 2), 0);
+            loop {
+                step.clear();
+                let (progress, is_awaited) = {
+                    let database = self.database.read();
+                    let progress = database.continue_snapshot(start.walk, STEP_BYTES, &mut step);
+                    (progress, database.snapshot_is_awaited())
+                };
+                out.write_body(&step)?;
+                written += step.len() as u64;
+                match progress {
+                    WalkProgress::More if is_awaited || is_urgent(written) => {}
+                    WalkProgress::More => thread::sleep(pace.rest_after(step.len(), Instant::now())),
+                    WalkProgress::Done => return Ok(trailer),
+                    WalkProgress::Lost => {
+                        return Err(io::Error::other("the database was replaced, or has changed too much meanwhile"));
+                    }
+                }
+            }
+        })
+    }
+}

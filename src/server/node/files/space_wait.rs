@@ -1,0 +1,59 @@
+//! Repeats a write that a member cannot do without, until its disk has space.
+
+use std::fmt::Display;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::metrics::Metrics;
+use crate::replication::peer::Input;
+use crate::server::node::event_loop::EventLoopHandle;
+
+const LOG_TARGET: &str = "zkd::server::node::space_wait";
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The size of a file is only an estimate, so the write is tried again after this time even if it does not seem to fit.
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(10);
+
+pub(crate) struct SpaceWait<'a> {
+    pub(crate) metrics: &'a Metrics,
+    pub(crate) event_loop: &'a EventLoopHandle,
+    /// The file, for the log.
+    pub(crate) what: &'a str,
+    /// Whether another attempt is likely to succeed.
+    pub(crate) may_fit: &'a dyn Fn() -> bool,
+}
+
+impl SpaceWait<'_> {
+    /// Calls `write` until it returns anything but an error that `is_full`. Meanwhile the server has no role.
+    pub(crate) fn repeat<T, E: Display>(
+        &self,
+        mut write: impl FnMut() -> Result<T, E>,
+        is_full: impl Fn(&E) -> bool,
+    ) -> Result<T, E> {
+        let mut written = write();
+        let Some(error) = written.as_ref().err().filter(|error| is_full(error)) else { return written };
+        tracing::error!(
+            target: LOG_TARGET,
+            %error,
+            "the disk is full: this server has no role until it can write {}; make space in dataDir",
+            self.what
+        );
+        let mut failed_at = Instant::now();
+        while written.as_ref().is_err_and(&is_full) {
+            // Another writer may have reported that its own file fits.
+            self.report_full(true);
+            thread::sleep(CHECK_INTERVAL);
+            if (self.may_fit)() || failed_at.elapsed() >= RETRY_INTERVAL_MAX {
+                written = write();
+                failed_at = Instant::now();
+            }
+        }
+        self.report_full(false);
+        written
+    }
+
+    fn report_full(&self, is_full: bool) {
+        self.metrics.pulse.set_disk_full(is_full);
+        self.event_loop.send(Input::DiskFull(is_full));
+    }
+}

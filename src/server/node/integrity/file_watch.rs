@@ -1,0 +1,180 @@
+//! The thread that keeps the files fit for the next start, although other programs remove some of them or make them unwritable.
+//!
+//! A cron job that keeps the three newest logs is enough for Apache, which begins a log only with a snapshot. zkd also begins logs
+//! in between. While the server runs it has everything in memory, so it can write again what is lost.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::time::timeout;
+
+use super::kept_files::KeptFiles;
+use super::needed_files::{MissingFile, NeededFiles};
+use crate::database::storage::epochs::EpochFile;
+use crate::disk::RealDisk;
+use crate::metrics::Metrics;
+use crate::replication::peer::QuorumPeer;
+use crate::replication::zab::EnsembleRecord;
+use crate::server::node::config::settings::ServerSettings;
+use crate::server::node::event_loop::EventLoopHandle;
+use crate::server::node::files::member_files::MemberFiles;
+use crate::server::node::recovery::server_data::ServerData;
+use crate::wire::ids::Zxid;
+
+const LOG_TARGET: &str = "zkd::server::node::file_watch";
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The same while a server that should stop waits for a snapshot.
+const STOPPING_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a server that should stop waits for the last check, and for the snapshots after it. The disk may hang.
+const CHECK_MAX: Duration = Duration::from_secs(3);
+const SNAPSHOTS_TIME_MAX: Duration = Duration::from_secs(600);
+/// So many snapshots are tried without a pause. The first may lack txns of the missing log that were still in flight.
+const ATTEMPTS_AT_ONCE: u32 = 3;
+/// The pause between further attempts. The disk may be full.
+const ATTEMPT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The handle of the thread, which ends when this is dropped.
+pub(crate) struct FileWatch {
+    /// Asks for a check. The thread sends a message back if it waits for a snapshot, and drops that sender when it is done.
+    requests: Sender<UnboundedSender<()>>,
+}
+
+impl FileWatch {
+    /// Notes which files there are, and starts the thread.
+    pub(crate) fn start(
+        settings: &ServerSettings,
+        data: &ServerData,
+        members: Option<Arc<Mutex<MemberFiles>>>,
+        event_loop: &EventLoopHandle,
+    ) -> io::Result<Self> {
+        let _next_check_tries_again = data.needed.find_missing(&*data.disk);
+        if settings.ensemble.is_some() {
+            let names = [EpochFile::Accepted.name(), EpochFile::Current.name(), EnsembleRecord::FILE];
+            names.into_iter().for_each(|name| data.kept.keep(data.disk.snapshot_dir().join(name)));
+            data.kept.keep(settings.config.data_dir.join("myid"));
+        }
+        let watcher = FileWatcher {
+            disk: Arc::clone(&data.disk),
+            needed: Arc::clone(&data.needed),
+            metrics: Arc::clone(&data.snapshots.metrics),
+            event_loop: event_loop.clone(),
+            members,
+            kept: Arc::clone(&data.kept),
+            attempts: 0,
+            last_attempt: Instant::now(),
+        };
+        let (requests, asked) = channel();
+        thread::Builder::new().name("file-watch".to_owned()).spawn(move || watcher.run(&asked))?;
+        Ok(Self { requests })
+    }
+
+    /// Checks the files before the server stops, and waits for a snapshot if one is needed.
+    pub(crate) async fn settle(self) {
+        let (sender, mut progress) = unbounded_channel();
+        let _ended = self.requests.send(sender);
+        if timeout(CHECK_MAX, progress.recv()).await == Ok(Some(())) {
+            tracing::info!(target: LOG_TARGET, "waiting for a snapshot before the stop, because a file is missing");
+            let _disk_hangs = timeout(SNAPSHOTS_TIME_MAX, progress.recv()).await;
+        }
+    }
+}
+
+struct FileWatcher {
+    disk: Arc<RealDisk>,
+    needed: Arc<NeededFiles>,
+    metrics: Arc<Metrics>,
+    event_loop: EventLoopHandle,
+    members: Option<Arc<Mutex<MemberFiles>>>,
+    kept: Arc<KeptFiles>,
+    /// The snapshots that were begun since a file went missing, and the time of the last one.
+    attempts: u32,
+    last_attempt: Instant,
+}
+
+impl FileWatcher {
+    fn run(mut self, requests: &Receiver<UnboundedSender<()>>) {
+        let mut pause = INTERVAL;
+        let progress = loop {
+            match requests.recv_timeout(pause) {
+                Ok(progress) => break progress,
+                Err(RecvTimeoutError::Disconnected) => return,
+                Err(RecvTimeoutError::Timeout) => {}
+            }
+            let began = Instant::now();
+            self.check();
+            // Directories with very many files are listed less often.
+            pause = began.elapsed().saturating_mul(20).clamp(INTERVAL, 5 * INTERVAL);
+        };
+        self.attempts = 0;
+        if self.check() {
+            let _gave_up = progress.send(());
+            while self.check() {
+                thread::sleep(STOPPING_INTERVAL);
+            }
+        }
+    }
+
+    /// Returns whether a file is missing, and a snapshot is being written.
+    fn check(&mut self) -> bool {
+        self.members.iter().for_each(|files| files.lock().retry());
+        if let Err(error) = self.disk.restore_directories() {
+            tracing::debug!(target: LOG_TARGET, %error, "cannot create a data directory again");
+        }
+        // A new snapshot also begins a new log, and the server would stop if it could not.
+        if let Some(dir) = [self.disk.snapshot_dir(), self.disk.log_dir()]
+            .into_iter()
+            .find(|dir| matches!(dir.try_exists(), Ok(false)))
+        {
+            self.report(Some(&dir.display().to_string()));
+            return false;
+        }
+        let mut unrestored = None;
+        for (path, is_back) in self.kept.restore() {
+            let name = path.display().to_string();
+            if is_back { self.warn(&name) } else { unrestored = Some(name) }
+        }
+        let Ok(missing) = self.needed.find_missing(&*self.disk) else { return false };
+        let missing = missing.filter(|_| self.event_loop.inspect(|peer| peer.keeps_log()) == Some(true));
+        self.report(missing.as_ref().map(|file| &*file.name).or(unrestored.as_deref()));
+        let Some(MissingFile { snapshot, .. }) = missing else {
+            self.attempts = 0;
+            return false;
+        };
+        let may_begin = self.attempts < ATTEMPTS_AT_ONCE || self.last_attempt.elapsed() >= ATTEMPT_INTERVAL;
+        let begin = move |peer: &mut QuorumPeer| {
+            (may_begin && peer.snapshot_after(snapshot.unwrap_or(Zxid(-1))), peer.is_writing_snapshot())
+        };
+        let (has_begun, is_writing) = self.event_loop.inspect_files(begin).unwrap_or_default();
+        if has_begun {
+            (self.attempts, self.last_attempt) = (self.attempts.saturating_add(1), Instant::now());
+        }
+        is_writing
+    }
+
+    fn report(&self, missing: Option<&str>) {
+        let before = std::mem::replace(&mut *self.metrics.files.missing.lock(), missing.map(str::to_owned));
+        match (before, missing) {
+            (None, Some(name)) => self.warn(name),
+            (Some(_), None) => tracing::info!(target: LOG_TARGET, "the files are complete again"),
+            _ => {}
+        }
+    }
+
+    fn warn(&self, file: &str) {
+        self.metrics.files.vanished.fetch_add(1, Relaxed);
+        tracing::warn!(
+            target: LOG_TARGET,
+            file,
+            "another program has removed or overwritten a file that the next start would need; this server writes it anew \
+             from memory if dataDir and dataLogDir exist, but a crash before that would lose data. Use autopurge or \
+             zkCleanup.sh instead of a job that deletes files"
+        );
+    }
+}

@@ -1,0 +1,8 @@
+//! Makes sure that the next start will find intact files. `file_watch` notices removed files and `scrubber` damaged ones; both
+//! replace them from memory. `damaged_files` keeps the files that a repair has replaced.
+
+pub(super) mod damaged_files;
+pub(super) mod file_watch;
+pub(super) mod kept_files;
+pub(super) mod needed_files;
+pub(super) mod scrubber;

@@ -1,0 +1,186 @@
+//! The thread that reads the files which the next start would need, every `scrubInterval`. The database in memory is still
+//! complete if they are damaged, so a new snapshot makes them unnecessary.
+
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::thread;
+use std::time::Duration;
+
+use crate::database::storage::Disk;
+use crate::database::storage::log_files::{files_from, list_logs};
+use crate::database::storage::scrub::{find_damage, has_epochs};
+use crate::database::storage::snapshot_files::list_snapshots;
+use crate::disk::{BackgroundSpeed, RealDisk, ReportingDisk};
+use crate::free_pages;
+use crate::replication::peer::{ExpectedFiles, Input, QuorumPeer};
+use crate::replication::zab::EnsembleRecord;
+use crate::server::node::config::settings::ServerSettings;
+use crate::server::node::event_loop::EventLoopHandle;
+use crate::server::node::files::snapshot_writer::SnapshotTask;
+
+const LOG_TARGET: &str = "zkd::server::node::scrubber";
+
+/// How fast a scrub reads.
+const BYTES_PER_SECOND: f64 = 8.0 * 1024.0 * 1024.0;
+/// How long a scrub waits if the server is busy with its files, or does not serve.
+const RETRY: Duration = Duration::from_secs(1);
+/// A scrub writes at most this many snapshots. The first may not include damaged txns that were still in flight.
+const SNAPSHOTS_MAX: usize = 2;
+
+/// Asks for a scrub before the next one is due.
+#[derive(Clone, Debug)]
+pub(crate) struct ScrubTrigger(SyncSender<()>);
+
+impl ScrubTrigger {
+    pub(crate) fn scrub_soon(&self) {
+        let _asked_already_or_disabled = self.0.try_send(());
+    }
+}
+
+/// Starts the thread, unless `scrubInterval` is 0.
+pub(crate) fn start_scrubbing(
+    settings: &ServerSettings,
+    snapshots: &SnapshotTask,
+    event_loop: &EventLoopHandle,
+) -> io::Result<ScrubTrigger> {
+    let (trigger, triggered) = sync_channel(1);
+    if let Some(interval) = settings.config.scrub_interval {
+        let body_bytes_max = settings.recovery.body_bytes_max;
+        let scrubber = Scrubber { snapshots: snapshots.clone(), event_loop: event_loop.clone(), body_bytes_max };
+        thread::Builder::new().name("scrub".to_owned()).spawn(move || scrubber.run(interval, &triggered))?;
+    }
+    Ok(ScrubTrigger(trigger))
+}
+
+struct Scrubber {
+    snapshots: SnapshotTask,
+    event_loop: EventLoopHandle,
+    body_bytes_max: usize,
+}
+
+impl Scrubber {
+    fn run(&self, interval: Duration, triggered: &Receiver<()>) {
+        while triggered.recv_timeout(interval) != Err(RecvTimeoutError::Disconnected) {
+            if let Err(error) = self.scrub() {
+                tracing::warn!(target: LOG_TARGET, %error, "cannot check the snapshot and the log for damage; trying again after scrubInterval");
+            }
+            free_pages::free_now();
+        }
+    }
+
+    fn scrub(&self) -> io::Result<()> {
+        let metrics = &self.snapshots.metrics.repair;
+        let mut damage = self.find_damage()?;
+        if let Some(reason) = &damage {
+            metrics.damage_found.fetch_add(1, Relaxed);
+            tracing::error!(
+                target: LOG_TARGET,
+                reason,
+                "a file that the next start would need is damaged; writing a new snapshot in its place. Check the disk"
+            );
+        }
+        for _ in 0..SNAPSHOTS_MAX {
+            if damage.is_some() {
+                metrics.set_scrub_finding(damage);
+                self.write_snapshot();
+                damage = self.find_damage()?;
+            }
+        }
+        if let Some(reason) = &damage {
+            tracing::error!(
+                target: LOG_TARGET,
+                reason,
+                "the files are still damaged after a new snapshot; trying again after scrubInterval. Check the disk and its \
+                 free space before this server is restarted"
+            );
+        }
+        metrics.set_scrub_finding(damage);
+        self.scrub_small_files()?;
+        metrics.scrubs.fetch_add(1, Relaxed);
+        Ok(())
+    }
+
+    /// Waits until the server serves.
+    fn expected_files(&self) -> ExpectedFiles {
+        loop {
+            if let Some(expected) = self.event_loop.inspect_files(|peer| peer.expected_files()).flatten() {
+                return expected;
+            }
+            thread::sleep(RETRY);
+        }
+    }
+
+    /// Checks the snapshot and the log. Files that are truncated or purged meanwhile look damaged, so then it begins again.
+    fn find_damage(&self) -> io::Result<Option<String>> {
+        let disk = &*self.snapshots.disk;
+        let newest_snapshot = || list_snapshots(disk).map(|files| files.into_iter().next());
+        loop {
+            let (expected, snapshot) = (self.expected_files(), newest_snapshot()?);
+            drop_cached_pages(disk)?;
+            let slow_disk = throttled(disk, snapshot.as_ref().map(|file| disk.snapshot_dir().join(&file.name)));
+            match find_damage(&slow_disk, expected.durable, self.body_bytes_max) {
+                Ok(None) => return Ok(None),
+                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+                found if self.expected_files().role_since == expected.role_since && newest_snapshot()? == snapshot => {
+                    return found;
+                }
+                _ => thread::sleep(RETRY),
+            }
+        }
+    }
+
+    fn write_snapshot(&self) {
+        let start = loop {
+            if let Some(start) = self.event_loop.inspect_files(QuorumPeer::begin_snapshot).flatten() {
+                break start;
+            }
+            thread::sleep(RETRY);
+        };
+        let written = self.snapshots.write_and_log(&start, BackgroundSpeed::Normal);
+        self.event_loop.send(Input::SnapshotWritten(start.walk, written.map(|(durable, _)| durable)));
+    }
+
+    /// Writes the small files again if they do not contain what the server knows.
+    fn scrub_small_files(&self) -> io::Result<()> {
+        let disk = &*self.snapshots.disk;
+        let expected = self.expected_files();
+        let mut is_damaged = self.snapshots.last_logged.rewrite_if_damaged()?;
+        if let Some((epochs, record)) = &expected.member
+            && !(has_epochs(disk, *epochs)? && EnsembleRecord::load(disk)?.as_ref() == Ok(record))
+            && self.expected_files().member == expected.member
+        {
+            self.event_loop.inspect_files(QuorumPeer::rewrite_epoch_files);
+            is_damaged = true;
+        }
+        if is_damaged {
+            self.snapshots.metrics.repair.damage_found.fetch_add(1, Relaxed);
+            tracing::error!(
+                target: LOG_TARGET,
+                "an epoch file, ensembleRecord or lastLoggedZxid is damaged; writing it again. Check the disk"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Reads fail with `NotFound` once `snapshot` is purged. An open file keeps its space, which the next snapshot may need.
+fn throttled(disk: &dyn Disk, snapshot: Option<PathBuf>) -> ReportingDisk<'_> {
+    ReportingDisk::new(disk, move |bytes| {
+        thread::sleep(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND));
+        snapshot.as_ref().map_or(Ok(()), |path| path.metadata().map(drop))
+    })
+}
+
+/// Makes the next reads go to the disk: the page cache may still have the intact content.
+fn drop_cached_pages(disk: &RealDisk) -> io::Result<()> {
+    let (snapshots, logs) = (list_snapshots(disk)?, list_logs(disk)?);
+    let Some(snapshot) = snapshots.first() else { return Ok(()) };
+    let logs = files_from(&logs, snapshot.zxid).iter().map(|log| disk.log_dir().join(&log.name));
+    for file in logs.chain([disk.snapshot_dir().join(&snapshot.name)]).filter_map(|path| File::open(path).ok()) {
+        crate::platform::drop_from_cache(&file);
+    }
+    Ok(())
+}

@@ -1,0 +1,198 @@
+//! The thread that measures how much of its memory the server uses, and warns before a limit is reached. It also returns free memory,
+//! and looks for full quotas and for the metrics of deleted namespaces.
+
+use std::io;
+use std::thread;
+use std::time::Duration;
+
+use super::allocator::return_free_memory;
+use super::quota_watch::QuotaWatch;
+use crate::config::DataLimit;
+use crate::database::pipeline::{Database, SEQUENCE_WARNING};
+use crate::database::tree::SubtreeSizes;
+use crate::database::watch::WatchTable;
+use crate::events::Event;
+use crate::metrics::{MemoryUsage, Warning};
+use crate::replication::peer::Mode;
+use crate::server::admin::ServerView;
+use crate::server::node::config::settings::ServerSettings;
+use crate::server::node::event_loop::EventLoopHandle;
+
+const LOG_TARGET: &str = "zkd::server::node::memory_watch";
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// After this many intervals the limits may log again.
+const INTERVALS_PER_PERIOD: u32 = 10;
+/// From this part of a limit on there is a warning, percent.
+const WARNING_PERCENT: u64 = DataLimit::CLOSE_PERCENT;
+/// The subtrees are measured from this part of the limit on, so that the first warning knows which of them grows, percent.
+const MEASURED_PERCENT: u64 = 50;
+/// They are measured again, and the warning is logged again, after a change of this size, percent.
+const STEP_PERCENT: u64 = 5;
+/// The database is locked while this many znodes are measured.
+const ZNODES_AT_ONCE: u32 = 20_000;
+/// A longer path is cut in a warning, characters.
+const PATH_CHARS_MAX: usize = 200;
+
+/// Logs the limits, and starts the thread. It lives as long as the process.
+pub(crate) fn watch_memory(
+    settings: &ServerSettings,
+    view: &ServerView,
+    event_loop: &EventLoopHandle,
+) -> io::Result<()> {
+    let budget = settings.budget;
+    let data_max =
+        Some(budget.data.for_tree(view.database.read().tree().memory_bytes())).filter(|bytes| *bytes != u64::MAX);
+    let client_threads = budget.threads.count;
+    tracing::info!(target: LOG_TARGET, bytes = budget.total, set_by = settings.memory_source, data_max, client_threads, "memory limit");
+    if !budget.threads_fit {
+        tracing::warn!(
+            target: LOG_TARGET,
+            client_threads,
+            bytes = budget.threads.bytes,
+            "the threads of nio.numSelectorThreads can make this server exceed its memory; remove the setting, or add memory"
+        );
+    }
+    let (event_loop, mut watch) = (event_loop.clone(), MemoryWatch::new(view.clone(), budget.total));
+    let work = move || {
+        let mut quotas = QuotaWatch::default();
+        loop {
+            for _ in 0..INTERVALS_PER_PERIOD {
+                let Some(data_max) = event_loop.inspect(|peer| peer.data_bytes_max()) else { return };
+                watch.measure(data_max);
+                quotas.measure(&watch.view);
+                drop_deleted_namespaces(&watch.view);
+                return_free_memory();
+                thread::sleep(INTERVAL);
+            }
+            watch.view.metrics.overload.begin_period();
+        }
+    };
+    thread::Builder::new().name("memory".to_owned()).spawn(work).map(drop)
+}
+
+struct MemoryWatch {
+    view: ServerView,
+    memory_max: u64,
+    subtrees: SubtreeSizes,
+    /// The part of the limit that the data took when the subtrees were measured, percent.
+    measured_at: u64,
+    /// The subtree that grows, and its size in bytes.
+    growing: Option<(String, u64)>,
+    has_warned_of_watches: bool,
+}
+
+impl MemoryWatch {
+    fn new(view: ServerView, memory_max: u64) -> Self {
+        Self {
+            view,
+            memory_max,
+            subtrees: SubtreeSizes::default(),
+            measured_at: 0,
+            growing: None,
+            has_warned_of_watches: false,
+        }
+    }
+
+    fn measure(&mut self, data_max: u64) {
+        let mut usage = {
+            let database = self.view.database.read();
+            MemoryUsage {
+                memory_max: self.memory_max,
+                data: database.tree().memory_bytes(),
+                data_max,
+                watches: database.with_watches(WatchTable::memory_bytes),
+                watches_max: database.watch_bytes_max(),
+                child_lists: database.tree().list_bytes() as u64,
+                warnings: sequence_warning(&database).into_iter().collect(),
+            }
+        };
+        let warnings = [self.data_warning(&usage), self.watch_warning(&usage)];
+        usage.warnings.extend(warnings.into_iter().flatten());
+        *self.view.metrics.overload.usage.lock() = usage;
+    }
+
+    fn data_warning(&mut self, usage: &MemoryUsage) -> Option<Warning> {
+        let percent = percent(usage.data, usage.data_max);
+        let has_crossed = self.measured_at < WARNING_PERCENT && percent >= WARNING_PERCENT;
+        if percent < MEASURED_PERCENT {
+            (self.subtrees, self.measured_at) = (SubtreeSizes::default(), 0);
+        } else if has_crossed || percent.abs_diff(self.measured_at) >= STEP_PERCENT {
+            self.measure_subtrees();
+            if percent >= WARNING_PERCENT && percent > self.measured_at {
+                let (subtree, subtree_bytes) = self.growing.clone().unzip();
+                Event::DataNearLimit {
+                    percent,
+                    bytes: usage.data,
+                    max: usage.data_max,
+                    subtree: subtree.as_deref(),
+                    subtree_bytes,
+                }
+                .report();
+            }
+            self.measured_at = percent;
+        }
+        (percent >= WARNING_PERCENT).then(|| Warning::DataNearLimit {
+            percent,
+            max: usage.data_max,
+            growing: self.growing.clone(),
+        })
+    }
+
+    fn measure_subtrees(&mut self) {
+        let mut sizes = SubtreeSizes::default();
+        while !sizes.measure(self.view.database.read().tree(), ZNODES_AT_ONCE) {
+            thread::yield_now();
+        }
+        let growing = sizes.growing(&self.subtrees, self.view.database.read().tree());
+        self.growing = growing.map(|(path, bytes)| (shortened(&path), bytes));
+        self.subtrees = sizes;
+    }
+
+    fn watch_warning(&mut self, usage: &MemoryUsage) -> Option<Warning> {
+        let percent = percent(usage.watches, usage.watches_max);
+        if percent < WARNING_PERCENT {
+            self.has_warned_of_watches &= percent >= WARNING_PERCENT - STEP_PERCENT;
+            return None;
+        }
+        let (connection, paths) = {
+            let database = self.view.database.read();
+            let (watcher, _) = database.with_watches(WatchTable::worst_holder)?;
+            (database.watcher(watcher)?, database.with_watches(|watches| watches.num_paths_of(watcher)))
+        };
+        let (client, session) = (connection.address(), connection.lock().session());
+        if !std::mem::replace(&mut self.has_warned_of_watches, true) {
+            tracing::warn!(
+                target: LOG_TARGET,
+                percent, bytes = usage.watches, max = usage.watches_max, %client, %session, paths,
+                "the watches are approaching their share of memoryMaxBytes, where clients that leak them get no more; this \
+                 client is the likeliest cause"
+            );
+        }
+        Some(Warning::WatchesNearLimit { percent, max: usage.watches_max, client, paths })
+    }
+}
+
+fn drop_deleted_namespaces(view: &ServerView) {
+    // A member that is syncing may have unloaded its tree.
+    if view.mode() != Mode::Looking {
+        let database = view.database.read();
+        view.metrics.namespaces().drop_deleted(|path| database.tree().find(path).is_some());
+    }
+}
+
+/// The warning lasts until the znode is deleted.
+fn sequence_warning(database: &Database) -> Option<Warning> {
+    let path = database.overload().short_of_numbers.lock().clone()?;
+    let number = database.tree().find(&path)?.stored_stat().cversion;
+    let is_short = !(0..SEQUENCE_WARNING).contains(&number);
+    is_short.then_some(Warning::ShortOfSequenceNumbers { parent: path })
+}
+
+fn shortened(path: &str) -> String {
+    path.chars().take(PATH_CHARS_MAX).collect()
+}
+
+fn percent(part: u64, whole: u64) -> u64 {
+    part.saturating_mul(100) / whole.max(1)
+}

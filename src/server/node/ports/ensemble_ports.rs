@@ -1,0 +1,174 @@
+//! The election port and the quorum port of an ensemble member, and the effects of a reconfiguration on this server.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicI32;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use crate::config::HostPort;
+use crate::config::Reloadable;
+use crate::net::{
+    ClientPort, ElectionPort, ElectionPortConfig, EnsembleAddresses, PeerInputSink, QuorumPort, QuorumPortConfig,
+};
+use crate::replication::peer::Output;
+use crate::replication::zab::Membership;
+use crate::server::admin::ServerView;
+use crate::server::node::config::settings::ServerSettings;
+use crate::server::node::config::tls_keys::TlsKeys;
+use crate::server::node::event_loop::EventLoopHandle;
+use crate::server::node::event_loop::threads::Threads;
+use crate::server::node::recovery::server_data::ServerData;
+use crate::server::node::server_error::ServerError;
+use crate::wire::ids::Sid;
+
+const LOG_TARGET: &str = "zkd::server::node::ensemble_ports";
+
+/// How long a stopping server may take to send learners its last packets.
+const LAST_PACKETS_MAX: Duration = Duration::from_millis(200);
+
+/// The ports to other servers, before this server has a client port.
+pub(crate) struct EnsemblePorts {
+    election: ElectionPort,
+    quorum: QuorumPort,
+    me: Sid,
+}
+
+impl EnsemblePorts {
+    /// Opens the election port. The quorum port is opened later, when the peer leads or becomes an observer master. Returns
+    /// `None` for a standalone server.
+    pub(crate) fn open(
+        settings: &ServerSettings,
+        tls_keys: &TlsKeys,
+        data: &ServerData,
+        event_loop: &EventLoopHandle,
+        threads: &Threads,
+    ) -> Result<Option<Self>, ServerError> {
+        let quorum_tls = tls_keys.quorum_tls(&settings.config.tls);
+        let (Some(settings), own) = (&settings.ensemble, &settings.config) else { return Ok(None) };
+        let membership = settings.config.membership.clone();
+        let addresses =
+            EnsembleAddresses::new(settings.me, own.quorum.listen_on_all, own.quorum.observer_master_port, membership);
+        let addresses = Arc::new(addresses.with_own_server(own.own_server_entry.clone()));
+        let inputs: Arc<dyn PeerInputSink> = Arc::new(event_loop.clone());
+        let config = ElectionPortConfig { quorum_tls: quorum_tls.clone(), ..settings.election.clone() };
+        let open = ElectionPort::open(config, Arc::clone(&addresses), Arc::clone(&inputs));
+        let election = threads.event_loop.block_on(open).map_err(ServerError::Election)?;
+        let config = QuorumPortConfig { tree: data.tree, quorum_tls, ..settings.quorum.clone() };
+        let quorum = QuorumPort::new(
+            config,
+            addresses,
+            Arc::clone(&data.database),
+            inputs,
+            Arc::clone(&data.snapshots.metrics),
+            threads.event_loop.clone(),
+        );
+        Ok(Some(Self { election, quorum, me: settings.me }))
+    }
+
+    /// Adds the client ports.
+    pub(crate) fn with_client_port(
+        self,
+        settings: &ServerSettings,
+        port: &ClientPort,
+        view: &ServerView,
+    ) -> EnsembleOutputs {
+        let Self { election, quorum, me } = self;
+        let address = settings.client_listen_address();
+        let client_port = OwnClientPort {
+            port: port.clone(),
+            number: Arc::clone(&view.client_port),
+            address,
+            secure: Arc::clone(&view.secure_address),
+            secure_can_move: settings.config.tls.is_port_from_entry,
+        };
+        EnsembleOutputs { me, election, quorum, client_port }
+    }
+}
+
+/// Carries out the outputs that concern other servers or the membership.
+pub(crate) struct EnsembleOutputs {
+    me: Sid,
+    election: ElectionPort,
+    pub(crate) quorum: QuorumPort,
+    client_port: OwnClientPort,
+}
+
+impl EnsembleOutputs {
+    pub(crate) fn carry_out(&mut self, output: Output) {
+        match output {
+            Output::Notify(sid, notification) => self.election.notify(sid, &notification),
+            Output::MembershipChanged(membership) => self.change_members(*membership),
+            Output::Listen(port) => self.quorum.listen(port),
+            Output::ToLearner(link, bytes) => self.quorum.send_to_learner(link, bytes),
+            Output::SnapshotToLearner(link, start) => self.quorum.send_snapshot_to_learner(link, start),
+            Output::SignOfLifeForLearner(link, bytes) => self.quorum.set_sign_of_life_for_learner(link, bytes),
+            Output::SignOfLifeForLeader(link, bytes) => self.quorum.set_sign_of_life_for_leader(link, bytes),
+            Output::CloseLearner(link) => self.quorum.close_learner(link),
+            Output::DuplicateMyid { sid, serves, waits } => self.quorum.warn_of_duplicate_myid(sid, serves, waits),
+            Output::Dial(link, sid, port, timeout) => self.quorum.connect(link, sid, port, timeout.to_duration()),
+            Output::ToLeader(link, bytes) => self.quorum.send_to_leader(link, bytes),
+            Output::CloseLeader(link) => self.quorum.close_leader(link),
+            _ => {}
+        }
+    }
+
+    fn change_members(&mut self, membership: Membership) {
+        let own = membership.committed().server(self.me).cloned();
+        self.election.set_members(membership);
+        self.quorum.update_listen_addresses();
+        // If the new `server.N` entry has no client port, the server keeps the one it has.
+        let Some(own) = own else { return };
+        if let Some(client) = own.client {
+            self.client_port.change_address(&client);
+        }
+        if let Some(secure) = own.secure_client {
+            self.client_port.change_secure_address(secure);
+        }
+    }
+
+    /// Sends learners their last packets and closes their connections.
+    pub(crate) async fn stop(&mut self) {
+        self.quorum.flush_and_close(LAST_PACKETS_MAX).await;
+    }
+}
+
+/// The client port of this server. A reconfiguration can move it to another address.
+struct OwnClientPort {
+    port: ClientPort,
+    /// The port number that reports show.
+    number: Arc<AtomicI32>,
+    /// `None` if the server has no client port.
+    address: Option<String>,
+    secure: Arc<Reloadable<Option<HostPort>>>,
+    secure_can_move: bool,
+}
+
+impl OwnClientPort {
+    fn change_secure_address(&self, address: HostPort) {
+        let (open, place) = (Option::clone(&self.secure.get()), address.listen());
+        if !self.secure_can_move {
+            if open.is_none_or(|open| open.port != address.port) {
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    address = place,
+                    "the TLS port of this server's entry stays closed; restart the server with a key store and without secureClientPort"
+                );
+            }
+        } else if open.is_some_and(|open| open.listen() != place) {
+            tracing::info!(target: LOG_TARGET, address = place, "a reconfiguration moves the TLS port; existing connections stay open");
+            self.port.change_secure_address(place);
+            self.secure.set(Some(address));
+        }
+    }
+
+    /// Existing connections stay open, as with Apache.
+    fn change_address(&mut self, address: &HostPort) {
+        let place = address.listen();
+        if self.address.as_ref() != Some(&place) {
+            tracing::info!(target: LOG_TARGET, address = place, "a reconfiguration moves the client port; existing connections stay open");
+            self.port.change_address(place.clone());
+            self.number.store(address.port.into(), Relaxed);
+            self.address = Some(place);
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! What an operator can do when a server cannot recover its data.
+
+use std::path::{Path, PathBuf};
+
+use crate::database::storage::recovery::RecoveryError;
+use crate::database::storage::txn_log::{LogError, LogFault};
+use crate::server::node::config::settings::ServerSettings;
+
+/// Returns the advice that completes the message of `error`. A member of an ensemble can copy all data from the others; a
+/// standalone server has only its own files and their backups.
+#[must_use]
+pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> String {
+    let absolute = |dir: &Path| std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let dirs = Dirs { data: absolute(&settings.config.data_dir), logs: absolute(settings.config.log_dir()) };
+    let is_member = settings.ensemble.is_some();
+    match error {
+        RecoveryError::Io(_) => "check that the server has permission to read and write there".to_owned(),
+        RecoveryError::Log(LogError { file, offset, fault }) => match fault {
+            LogFault::Io(_) => {
+                "check that the server has permission to read the file and that the disk is healthy".to_owned()
+            }
+            LogFault::Length { .. } => format!(
+                "if jute.maxbuffer was lowered, raise it again; otherwise the log is damaged: {}",
+                dirs.repair(is_member, file, *offset)
+            ),
+            LogFault::Gap { .. } => {
+                format!("a log file or a snapshot was lost: {}", dirs.repair(is_member, file, *offset))
+            }
+            LogFault::Header { .. }
+            | LogFault::Checksum { .. }
+            | LogFault::Altered
+            | LogFault::Incomplete
+            | LogFault::Hole
+            | LogFault::Record(_)
+            | LogFault::Order { .. } => dirs.repair(is_member, file, *offset),
+        },
+        RecoveryError::Apply { file, offset, .. } => dirs.repair(is_member, file, *offset),
+        RecoveryError::RepairUnfinished => format!(
+            "add the server.N entries again, so that a leader can send the database; or restore the files from a backup, and \
+             create an empty file {}",
+            dirs.marker()
+        ),
+        RecoveryError::Missing(_) => format!(
+            "check that the right directories are mounted, and that dataDir and dataLogDir point to them: they are set to \
+             {} and {}; or restore the missing files from a backup. To continue and lose these transactions permanently, \
+             create an empty file {} and start again",
+            dirs.data.display(),
+            dirs.logs.display(),
+            dirs.marker()
+        ),
+        RecoveryError::LogWithoutSnapshot { .. } => format!(
+            "if you have just upgraded from ZooKeeper 3.4, start once with zookeeper.snapshot.trust.empty=true; otherwise {}",
+            if is_member { dirs.copy() } else { "restore the snapshots from a backup".to_owned() }
+        ),
+        RecoveryError::LostWithSnapshot { .. } | RecoveryError::NoGoodSnapshot { .. } if is_member => dirs.copy(),
+        RecoveryError::LostWithSnapshot { .. } | RecoveryError::NoGoodSnapshot { .. } => {
+            "restore a snapshot from a backup: a standalone server has no other copy of its data".to_owned()
+        }
+    }
+}
+
+struct Dirs {
+    data: PathBuf,
+    logs: PathBuf,
+}
+
+impl Dirs {
+    fn marker(&self) -> String {
+        self.data.join("initialize").display().to_string()
+    }
+
+    /// Advice for a member of an ensemble. Without files and with `db.autocreate=false` it does not vote until it has all data.
+    fn copy(&self) -> String {
+        let (snapshots, logs) = (self.data.join("version-2"), self.logs.join("version-2"));
+        format!(
+            "restore the files from a backup; or move all snapshot.* out of {} and all log.* out of {}, and start once with \
+             db.autocreate=false: then this server copies everything from the leader, and does not vote until it has finished",
+            snapshots.display(),
+            logs.display()
+        )
+    }
+
+    /// Advice for a log file that is damaged at `offset`, or that lacks txns before it.
+    fn repair(&self, is_member: bool, file: &str, offset: u64) -> String {
+        if is_member {
+            return self.copy();
+        }
+        let dir = self.logs.join("version-2");
+        format!(
+            "restore the file from a backup: a standalone server has no other copy of its data. To continue without this \
+             transaction and everything after it, keep a copy of {}, run `truncate -s {offset} {}`, move all newer log.* \
+             away, create an empty file {}, and start again",
+            dir.display(),
+            dir.join(file).display(),
+            self.marker()
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::wire::ids::{Sid, Zxid};
+
+    fn settings(lines: &[(&str, &str)]) -> ServerSettings {
+        let lines: Vec<_> = lines.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        let mut config = Config::parse_embedded(&lines).expect("a configuration");
+        config.my_id = config.is_distributed().then_some(Sid(1));
+        ServerSettings::from_config(&config).expect("settings")
+    }
+
+    #[test]
+    fn only_members_of_an_ensemble_are_told_to_copy_from_others() {
+        let dirs = [("dataDir", "/data"), ("dataLogDir", "/logs")];
+        let alone = settings(&dirs);
+        let servers = [("server.1", "127.0.0.1:2:3"), ("server.2", "127.0.0.1:4:5"), ("server.3", "127.0.0.1:6:7")];
+        let limits = [("initLimit", "10"), ("syncLimit", "5")];
+        let member = settings(&[&dirs[..], &servers, &limits].concat());
+        let damaged = || LogError { file: "log.5".to_owned(), offset: 77, fault: LogFault::Hole };
+        let errors = [
+            RecoveryError::Log(damaged()),
+            RecoveryError::Log(LogError { fault: LogFault::Length { found: 9, max: 8 }, ..damaged() }),
+            RecoveryError::Apply { file: "log.5".to_owned(), offset: 77, zxid: Zxid(7), reason: String::new() },
+            RecoveryError::LostWithSnapshot { snapshot: Zxid(7), last_found: Zxid(5) },
+            RecoveryError::NoGoodSnapshot { tried: Vec::new() },
+            RecoveryError::LogWithoutSnapshot { log: "log.5".to_owned() },
+        ];
+        for error in errors {
+            let (alone, member) = (recovery_advice(&error, &alone), recovery_advice(&error, &member));
+            assert!(
+                member.contains("copies everything from the leader") && member.contains("/logs/version-2"),
+                "{member}"
+            );
+            assert!(
+                !alone.contains("leader") && !alone.contains("ensemble") && alone.contains("from a backup"),
+                "{alone}"
+            );
+        }
+        let advice = recovery_advice(&RecoveryError::Log(damaged()), &alone);
+        assert!(
+            advice.contains("`truncate -s 77 /logs/version-2/log.5`") && advice.contains("/data/initialize"),
+            "{advice}"
+        );
+    }
+}

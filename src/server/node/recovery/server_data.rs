@@ -1,0 +1,224 @@
+//! Recovers a server's database from disk at startup.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+use parking_lot::RwLock;
+
+use super::recovery_advice::recovery_advice;
+use crate::database::pipeline::{Database, SharedDatabase};
+use crate::database::storage::epochs::{Epochs, is_epoch_of_restore, open_epochs, standalone_epochs};
+use crate::database::storage::flushed_zxid::create_flushed;
+use crate::database::storage::misnamed_files::{describe, misnamed_files};
+use crate::database::storage::recovery::{DatabaseOrigin, Recovered, remove_initialize_marker};
+use crate::database::storage::repair::{Damage, RepairCause, RepairHistory};
+use crate::database::tree::TreeOptions;
+use crate::disk::{RealDisk, load_database_timed};
+use crate::events::Event;
+use crate::metrics::{BasicSummary, Metrics};
+use crate::replication::peer::{DatabaseLoader, RecoveredState, RepairState, can_be_repaired};
+use crate::replication::zab::{EnsembleRecord, LoggedTxn};
+use crate::server::admin::user_name;
+use crate::server::node::backup::log_index::LogIndex;
+use crate::server::node::clock::millis;
+use crate::server::node::config::settings::{ServerSettings, absolute};
+use crate::server::node::files::last_logged::LastLoggedFile;
+use crate::server::node::files::restart_files::{CommittedZxidFile, read_restart_files};
+use crate::server::node::files::snapshot_writer::SnapshotTask;
+use crate::server::node::integrity::kept_files::KeptFiles;
+use crate::server::node::integrity::needed_files::NeededFiles;
+use crate::server::node::server_error::ServerError;
+use crate::time::Now;
+use crate::wire::ids::Zxid;
+
+const LOG_TARGET: &str = "zkd::server::node::server_data";
+
+/// How many files with a wrong name are logged at most.
+const MISNAMED_FILES_MAX: usize = 10;
+/// Larger snapshots with a wrong name are not read at start, in bytes. Smaller ones take a few tenths of a second.
+const MISNAMED_BYTES_MAX: u64 = 64 << 20;
+
+/// The database in memory, and what writes its files while the server runs.
+pub(crate) struct ServerData {
+    pub(crate) disk: Arc<RealDisk>,
+    pub(crate) tree: TreeOptions,
+    pub(crate) database: SharedDatabase,
+    pub(crate) snapshots: SnapshotTask,
+    pub(crate) last_logged: Arc<LastLoggedFile>,
+    pub(crate) log_index: Arc<LogIndex>,
+    pub(crate) needed: Arc<NeededFiles>,
+    pub(crate) kept: Arc<KeptFiles>,
+    pub(crate) committed_zxid: CommittedZxidFile,
+}
+
+impl ServerData {
+    /// Recovers the database from its snapshots and logs. If there was no snapshot, it writes one at once.
+    pub(crate) fn recover(
+        settings: &ServerSettings,
+        disk: Arc<RealDisk>,
+        metrics: &Arc<Metrics>,
+        hash_seed: u64,
+        now: Now,
+    ) -> Result<(Self, RecoveredState, RepairState), ServerError> {
+        disk.remove_unfinished_files()?;
+        if !disk.is_locked() {
+            tracing::warn!(
+                target: LOG_TARGET,
+                "the file system of dataDir or dataLogDir has no locks; make sure that no second server uses these directories"
+            );
+        }
+        warn_of_misnamed_files(&disk);
+        let tree = settings.tree_options(hash_seed);
+        let repairs = RepairHistory::load(&*disk).map_err(ServerError::Snapshot)?;
+        let may_repair = may_repair(settings, &repairs, now);
+        let (mut database, history, recovered, damage) = load(settings, &disk, tree, metrics, may_repair)?;
+        database.set_metrics(metrics);
+        database.set_limits(settings.database_limits());
+        database.audit_as(&user_name());
+        let database = Arc::new(RwLock::new(database));
+        let last_logged =
+            LastLoggedFile::new(Arc::clone(&disk), &absolute(settings.config.log_dir()), settings.log.force_sync);
+        let snapshots = SnapshotTask {
+            disk: Arc::clone(&disk),
+            database: Arc::clone(&database),
+            compression: settings.config.snapshot_compression,
+            last_zxid: settings.config.snapshot_last_zxid,
+            metrics: Arc::clone(metrics),
+            last_logged: Arc::clone(&last_logged),
+        };
+        match recovered.origin {
+            DatabaseOrigin::New => {
+                snapshots.write_now(Zxid::ZERO).map_err(ServerError::Snapshot)?;
+                remove_initialize_marker(&*disk)?;
+            }
+            DatabaseOrigin::TrustedLogs => {
+                snapshots.write_now(recovered.last_zxid).map_err(ServerError::Snapshot)?;
+            }
+            DatabaseOrigin::Snapshot(..) | DatabaseOrigin::Lost => {}
+        }
+        if damage.is_none() {
+            last_logged.note_durable(recovered.last_zxid);
+            last_logged.write();
+            // If this fails, the next start may take an interrupted write for damage, which loses nothing.
+            let _best_effort = create_flushed(&*disk);
+        }
+        last_logged.follow_log()?;
+        let epochs = match (&damage, &settings.ensemble) {
+            (Some(damage), _) => damage.epochs,
+            (None, Some(_)) => open_epochs(&*disk, recovered.last_zxid)?,
+            (None, None) => standalone_epochs(&*disk, recovered.last_zxid),
+        };
+        let (committed, record) = read_restart_files(&*disk, epochs.accepted).map_err(ServerError::Snapshot)?;
+        metrics.repair.damage_found.fetch_add(record.is_none().into(), Relaxed);
+        if settings.ensemble.is_none() {
+            warn_of_member_data(epochs, recovered.last_zxid, record.as_ref());
+        }
+        let state = RecoveredState {
+            database: Arc::clone(&database),
+            history,
+            durable: recovered.durable,
+            replayed_txns: recovered.replayed,
+            epochs,
+            committed,
+            record,
+        };
+        // A zxid that damage has raised must not keep the file from being written.
+        let committed_zxid = CommittedZxidFile::start(
+            disk.snapshot_dir().to_owned(),
+            committed.min(recovered.last_zxid).max(Zxid::ZERO),
+        )?;
+        let repair = RepairState { is_enabled: settings.config.self_repair, history: repairs, damage, committed };
+        Ok((
+            Self {
+                disk,
+                tree,
+                database,
+                snapshots,
+                last_logged,
+                log_index: Arc::default(),
+                kept: Arc::default(),
+                needed: Arc::new(NeededFiles::new(recovered.last_zxid)),
+                committed_zxid,
+            },
+            state,
+            repair,
+        ))
+    }
+}
+
+/// Whether a server with damaged files may wait for a leader's database: only if the others can elect a leader without it.
+fn may_repair(settings: &ServerSettings, repairs: &RepairHistory, now: Now) -> bool {
+    let Some(ensemble) = settings.ensemble.as_ref().filter(|_| settings.config.self_repair) else { return false };
+    if !repairs.allows(RepairCause::Files, now.wall) {
+        tracing::warn!(
+            target: LOG_TARGET,
+            in_last_day = repairs.in_last_day(now.wall),
+            "this server has repaired itself too often, and does not do so again for now; check its disk. To lift the limit, \
+             remove the file repairHistory from the version-2 directory of dataDir"
+        );
+        return false;
+    }
+    can_be_repaired(ensemble.me, ensemble.config.membership.committed(), settings.config.quorum.oracle.is_some())
+}
+
+/// Warns if a standalone server starts on data that a member of an ensemble has used last. That may be intended, with a copy.
+fn warn_of_member_data(epochs: Epochs, last: Zxid, record: Option<&EnsembleRecord>) {
+    let is_last =
+        |record: &&EnsembleRecord| record.epochs.starts().last().is_some_and(|start| start.epoch == last.epoch());
+    let has_forked = record.filter(is_last).is_some_and(|record| record.epochs.is_standalone(last.epoch()));
+    if epochs.current > 0 && !is_epoch_of_restore(epochs.current) && !has_forked {
+        tracing::warn!(
+            target: LOG_TARGET,
+            epoch = epochs.current,
+            "this standalone server has the data of a member of an ensemble. After its first write its history diverges, \
+             and it cannot rejoin that ensemble. If it should be a member, stop it and add the server.N entries"
+        );
+    }
+}
+
+/// Warns of snapshots and logs that the server ignores: somebody has put them there, and expects that they are used.
+fn warn_of_misnamed_files(disk: &RealDisk) {
+    // A directory that cannot be listed is an error of the recovery, which comes next.
+    for file in misnamed_files(disk).unwrap_or_default().iter().take(MISNAMED_FILES_MAX) {
+        tracing::warn!(target: LOG_TARGET, "{}", describe(file, disk, MISNAMED_BYTES_MAX));
+    }
+}
+
+/// Loads the newest snapshot that is good, and applies the txns of the log after it.
+fn load(
+    settings: &ServerSettings,
+    disk: &RealDisk,
+    options: TreeOptions,
+    metrics: &Metrics,
+    may_repair: bool,
+) -> Result<(Database, Vec<LoggedTxn>, Recovered, Option<Damage>), ServerError> {
+    let began = Instant::now();
+    let mut loader = DatabaseLoader::new(options, settings.history_txns()).keep_at_most(settings.budget.history);
+    let (recovered, damage, snapshot_took) = load_database_timed(disk, &settings.recovery, may_repair, &mut loader)
+        .map_err(|error| ServerError::Recovery { advice: recovery_advice(&error, settings), error })?;
+    for note in &recovered.notes {
+        if note.is_warning() {
+            tracing::warn!(target: LOG_TARGET, "{note}")
+        } else {
+            tracing::info!(target: LOG_TARGET, "{note}")
+        }
+    }
+    let damaged = recovered.notes.iter().filter(|note| note.is_damage()).count() + usize::from(damage.is_some());
+    metrics.repair.damage_found.fetch_add(damaged as u64, Relaxed);
+    let (took_ms, snapshot_ms) = (millis(began.elapsed()), millis(snapshot_took));
+    metrics.sample(BasicSummary::dbinittime, took_ms);
+    metrics.sample(BasicSummary::startup_snap_load_time, snapshot_ms);
+    metrics.sample(BasicSummary::startup_txns_loaded, recovered.replayed);
+    metrics.sample(BasicSummary::startup_txns_load_time, took_ms - snapshot_ms);
+    let (database, history) = loader.finish(Arc::new(settings.auth.clone()));
+    Event::DatabaseLoaded {
+        zxid: recovered.last_zxid,
+        znodes: database.tree().len(),
+        sessions: database.sessions().len(),
+        txns: recovered.replayed,
+        ms: took_ms,
+    }
+    .report();
+    Ok((database, history, recovered, damage))
+}
