@@ -14,7 +14,7 @@ use crate::apache::{container, migrate, script, script_names, shell};
 use crate::server::hidden_settings;
 use crate::terminal::{INVOCATION_ERROR, exit_code, print_error_line};
 use crate::tools::{
-    access, backup, bench, init, leader, log, member, probe, rebalance, recover, reload, restore, session,
+    access, app, backup, bench, cert, init, leader, log, member, probe, rebalance, recover, reload, restore, session,
     shared_settings, snapshot, status, top, trace, transfer,
 };
 
@@ -48,9 +48,9 @@ enum Tool {
     /// Write the configuration and the certificates of a new ensemble with TLS.
     Init(init::InitArgs),
     /// Issue, renew, revoke and check the certificates of an ensemble that `zkd init` has set up.
-    Cert(init::cert::CertArgs),
+    Cert(cert::CertArgs),
     /// Give applications subtrees of their own, list them, and lock them out.
-    App(init::app::AppArgs),
+    App(app::AppArgs),
     /// List the operators, applications and revocations, and the certificates of the connected clients.
     Access(access::AccessArgs),
     /// Show the ensemble's members and health.
@@ -142,8 +142,8 @@ pub fn main() -> ExitCode {
 fn run_tool(tool: Tool) -> ExitCode {
     match tool {
         Tool::Init(args) => exit_code(init::run(&args)),
-        Tool::Cert(args) => exit_code(init::cert::run(&args)),
-        Tool::App(args) => exit_code(init::app::run(&args)),
+        Tool::Cert(args) => exit_code(cert::run(&args)),
+        Tool::App(args) => exit_code(app::run(&args)),
         Tool::Access(args) => exit_code(access::run(&args)),
         Tool::Config(args) => exit_code(shared_settings::run(&args)),
         Tool::Status(args) => status::run(&args),

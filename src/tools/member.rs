@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 
 use super::connect_args::ConnectArgs;
 use super::remote::any_member;
-use super::{drain, init, values};
+use super::{deployment, drain, values};
 use crate::client::api::{AddMember, ChangeOutcome, ListMembers, ListedMember, RemoveMember, ReplaceMember};
 use crate::operations::member_entry::parse_id;
 use crate::terminal::{align, print_text};
@@ -164,7 +164,7 @@ fn change(old: Option<&str>, new: Option<&NewMemberArgs>, args: &MemberChangeArg
     }?;
     let status = remote.finish(&json)?;
     if let Some(file) = args.connect.client_file().filter(|_| !dry_run && changed.outcome != ChangeOutcome::Manual) {
-        init::update_directory(&file);
+        deployment::update_directory(&file);
     }
     Ok(if changed.outcome == ChangeOutcome::Manual { ExitCode::from(MANUAL_STEPS) } else { status })
 }

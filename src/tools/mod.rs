@@ -2,11 +2,14 @@
 
 pub(crate) mod access;
 mod acl_text;
+pub(crate) mod app;
 pub mod backup;
 pub mod bench;
+pub(crate) mod cert;
 pub(crate) mod client_args;
 mod client_ports;
 pub(crate) mod connect_args;
+mod deployment;
 mod drain;
 mod ensemble_status;
 pub(crate) mod init;

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use super::connect_args::ConnectArgs;
-use super::init::{SUPER_AUTH, new_super_login, update_directory};
+use super::deployment::{SUPER_AUTH, new_super_login, update_directory};
 use super::remote::{any_member, value_context};
 use super::values::{self, read_logins};
 use crate::client::api::{

@@ -52,6 +52,9 @@ const LAYERS: &[&str] = &[
     "tools::offline",
     "tools::backup::store",
     "tools",
+    "tools::init",
+    "tools::cert",
+    "tools::app",
     "apache",
     "cli",
 ];

@@ -9,19 +9,16 @@ use jiff::Timestamp;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::authority::{IssuedCertificate, read_certificate};
-use super::directory::{CLIENT_CA, DAY_S, SERVER_CA, ca_file, read_inventory};
-use super::inventory::{CA_DIRECTORY, Inventory, ServerRecord};
-use super::names::{address, join};
-use super::running::RunningEnsemble;
-use super::steps::show_expiry;
-use super::templates::CLIENT_PEM;
-use crate::config::TlsSettings;
 use crate::security::{ClientTls, EXPIRY_NOTICE_S, explain_for_user};
 use crate::sockets::resolve::locate;
 use crate::terminal::signals::runtime;
 use crate::terminal::{align, print_text};
-use crate::tools::connect_args::store;
+use crate::tools::deployment::authority::{IssuedCertificate, read_certificate};
+use crate::tools::deployment::directory::{CLIENT_CA, DAY_S, SERVER_CA, ca_file, read_inventory};
+use crate::tools::deployment::inventory::{CA_DIRECTORY, ServerRecord};
+use crate::tools::deployment::names::{address, join};
+use crate::tools::deployment::running::{RunningEnsemble, tls_settings};
+use crate::tools::deployment::steps::show_expiry;
 
 const WARNING_DAYS: i64 = EXPIRY_NOTICE_S / DAY_S;
 /// The exit status if a certificate expires within [`WARNING_DAYS`].
@@ -93,16 +90,6 @@ pub(super) fn check(root: &str, wait: Duration) -> anyhow::Result<ExitCode> {
     }
     print_text(&align(&rows));
     Ok(if is_current { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// The handshake shows a server's certificate even to a client without one, but the server would log a refusal.
-pub(super) fn tls_settings(root: &str, inventory: &Inventory) -> TlsSettings {
-    let key = inventory.operator_file(root, CLIENT_PEM);
-    TlsSettings {
-        trust_store: store("--dir", ca_file(root, SERVER_CA, "pem").as_ref()),
-        key_store: key.map(|file| store("--dir", &file)).unwrap_or_default(),
-        ..TlsSettings::default()
-    }
 }
 
 /// `None` if this port presents the server's latest certificate.

@@ -1,14 +1,15 @@
 //! `zkd app`: confines applications to their subtrees.
 
+mod list;
+
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 
-use super::app_list;
 use super::cert::{describe_last_client, new_client};
-use super::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, connect_as_operator};
+use super::deployment::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, connect_as_operator};
 use crate::client::api::{AddApp, ListApps, ListMembers, ListedApp, RemoveApp};
 use crate::config::{AppMode, AppRule, ValueContext};
 use crate::tools::connect_args::ConnectArgs;
@@ -111,8 +112,8 @@ struct AppAddArgs {
 pub(crate) fn run(args: &AppArgs) -> anyhow::Result<ExitCode> {
     match &args.command {
         AppCommand::Add(new) => add(&args.dir, new),
-        AppCommand::List { connect } => app_list::run(&connect_as_operator(&args.dir, connect)?),
-        AppCommand::Show { name, connect } => app_list::show(&connect_as_operator(&args.dir, connect)?, name.trim()),
+        AppCommand::List { connect } => list::run(&connect_as_operator(&args.dir, connect)?),
+        AppCommand::Show { name, connect } => list::show(&connect_as_operator(&args.dir, connect)?, name.trim()),
         AppCommand::Remove { name, force, dry_run, connect } => {
             let remote = connect_as_operator(&args.dir, connect)?;
             let request = RemoveApp { name: name.trim().to_owned(), force: *force, dry_run: *dry_run };

@@ -6,29 +6,31 @@ use std::sync::Arc;
 use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::directory::{EnsembleDirectory, read_inventory};
-use super::expiry::tls_settings;
+use super::directory::{EnsembleDirectory, SERVER_CA, ca_file, read_inventory};
 use super::inventory::{Inventory, ServerRecord};
 use super::steps::print_note;
+use super::templates::CLIENT_PEM;
 use crate::client::Security;
 use crate::client::admin::Connector;
 use crate::client::api::{ListMembers, ListSettings, ListedSetting};
 use crate::client::overview::{Level, Targets};
+use crate::config::TlsSettings;
 use crate::security::ClientTls;
+use crate::tools::connect_args::store;
 use crate::tools::remote::Remote;
 
 /// What the ensemble reported when it was last asked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct RunningEnsemble {
+pub(crate) struct RunningEnsemble {
     /// The `server.N` lines.
-    pub(super) entries: Vec<String>,
+    pub(crate) entries: Vec<String>,
     /// The leader's own values of the keys that must match or can be shared. zkd 0.2.0 does not report them.
-    pub(super) settings: Option<Vec<ListedSetting>>,
+    pub(crate) settings: Option<Vec<ListedSetting>>,
 }
 
 impl RunningEnsemble {
     /// Connects with the directory's own CA and superuser, so no other ensemble can answer.
-    pub(super) fn ask(root: &str, inventory: &Inventory) -> anyhow::Result<Self> {
+    pub(crate) fn ask(root: &str, inventory: &Inventory) -> anyhow::Result<Self> {
         let tls = Some(Arc::new(ClientTls::new(&tls_settings(root, inventory))?));
         let timeout = crate::tools::connect_args::timeout_of_environment()?;
         let connector =
@@ -49,18 +51,18 @@ impl RunningEnsemble {
     }
 
     /// A new server may have the ID of the member that it will replace.
-    pub(super) fn has_server(&self, server: &ServerRecord) -> bool {
+    pub(crate) fn has_server(&self, server: &ServerRecord) -> bool {
         let has_entry = self.entries.iter().any(|entry| entry.starts_with(&server.entry(false)));
         has_entry || !server.joins && self.has_member(server.id)
     }
 
-    pub(super) fn has_member(&self, id: i64) -> bool {
+    pub(crate) fn has_member(&self, id: i64) -> bool {
         self.entries.iter().any(|entry| entry.starts_with(&format!("server.{id}=")))
     }
 }
 
 /// Updates the directory of `zkd init`, if this file of a client is in one.
-pub(in crate::tools) fn update_directory(client_file: &Path) {
+pub(crate) fn update_directory(client_file: &Path) {
     let Ok(file) = client_file.canonicalize() else { return };
     let Some(root) = file.ancestors().nth(3).filter(|root| read_inventory(&root.to_string_lossy()).is_ok()) else {
         return;
@@ -71,5 +73,15 @@ pub(in crate::tools) fn update_directory(client_file: &Path) {
     });
     if let Err(error) = updated {
         print_note(&format!("the files in {} are out of date: {error:#}", root.display()));
+    }
+}
+
+/// The handshake shows a server's certificate even to a client without one, but the server would log a refusal.
+pub(crate) fn tls_settings(root: &str, inventory: &Inventory) -> TlsSettings {
+    let key = inventory.operator_file(root, CLIENT_PEM);
+    TlsSettings {
+        trust_store: store("--dir", ca_file(root, SERVER_CA, "pem").as_ref()),
+        key_store: key.map(|file| store("--dir", &file)).unwrap_or_default(),
+        ..TlsSettings::default()
     }
 }

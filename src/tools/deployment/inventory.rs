@@ -13,46 +13,46 @@ use super::authority::{IssuedCertificate, operator_names};
 use super::names::{self, ServerRequest, THIS_MACHINE, join, machine};
 use super::running::RunningEnsemble;
 
-pub(super) const FORMAT: u32 = 1;
-pub(super) const SUPER_PATTERN: &str = "X509AuthenticationProvider.superUserPattern";
-pub(super) const CA_DIRECTORY: &str = "ca";
-pub(super) const CLIENTS_DIRECTORY: &str = "clients";
+pub(crate) const FORMAT: u32 = 1;
+pub(crate) const SUPER_PATTERN: &str = "X509AuthenticationProvider.superUserPattern";
+pub(crate) const CA_DIRECTORY: &str = "ca";
+pub(crate) const CLIENTS_DIRECTORY: &str = "clients";
 /// Where the Debian package and conf/zkd.service expect zoo.cfg, and where they keep the data.
-pub(super) const SERVICE_INSTALL_DIR: &str = "/etc/zookeeper/conf";
+pub(crate) const SERVICE_INSTALL_DIR: &str = "/etc/zookeeper/conf";
 const SERVICE_DATA_DIR: &str = "/var/lib/zookeeper";
 /// Every server's certificate has these, for commands on its own host and for servers that share a host.
 const LOOPBACK_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Inventory {
-    pub(super) format: u32,
-    pub(super) plain_clients: bool,
+pub(crate) struct Inventory {
+    pub(crate) format: u32,
+    pub(crate) plain_clients: bool,
     /// The machine of all servers, if they began on a single one. It is taken to be the one that runs the commands.
-    pub(super) only_machine: Option<String>,
-    pub(super) install_dir: Option<String>,
-    pub(super) data_dir: Option<String>,
+    pub(crate) only_machine: Option<String>,
+    pub(crate) install_dir: Option<String>,
+    pub(crate) data_dir: Option<String>,
     /// The hash of the superuser's password.
-    pub(super) super_digest: String,
+    pub(crate) super_digest: String,
     /// The default lifetime of a certificate, in seconds.
-    pub(super) valid_for: i64,
+    pub(crate) valid_for: i64,
     /// Alternative names of all servers.
-    pub(super) alt_names: Vec<String>,
+    pub(crate) alt_names: Vec<String>,
     /// More lines for zoo.cfg.
-    pub(super) settings: Vec<(String, String)>,
+    pub(crate) settings: Vec<(String, String)>,
     /// The ports of the first server on each machine.
-    pub(super) ports: PortSet,
-    pub(super) servers: Vec<ServerRecord>,
-    pub(super) clients: Vec<ClientRecord>,
+    pub(crate) ports: PortSet,
+    pub(crate) servers: Vec<ServerRecord>,
+    pub(crate) clients: Vec<ClientRecord>,
     /// `None` until a command has reached the ensemble.
-    pub(super) running: Option<RunningEnsemble>,
+    pub(crate) running: Option<RunningEnsemble>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct PortSet {
-    pub(super) client: u16,
-    pub(super) quorum: u16,
-    pub(super) election: u16,
-    pub(super) admin: u16,
+pub(crate) struct PortSet {
+    pub(crate) client: u16,
+    pub(crate) quorum: u16,
+    pub(crate) election: u16,
+    pub(crate) admin: u16,
 }
 
 impl PortSet {
@@ -62,46 +62,46 @@ impl PortSet {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct ServerRecord {
-    pub(super) id: i64,
-    pub(super) host: String,
-    pub(super) observer: bool,
+pub(crate) struct ServerRecord {
+    pub(crate) id: i64,
+    pub(crate) host: String,
+    pub(crate) observer: bool,
     /// Whether it was set up after the first members, and has not been seen among the members yet.
     #[serde(default)]
-    pub(super) joins: bool,
+    pub(crate) joins: bool,
     /// Its directory among the written ones.
-    pub(super) directory: String,
+    pub(crate) directory: String,
     /// Where that directory is when the server runs.
-    pub(super) install_dir: String,
-    pub(super) data_dir: String,
+    pub(crate) install_dir: String,
+    pub(crate) data_dir: String,
     /// All names and addresses in its certificate.
-    pub(super) names: Vec<String>,
-    pub(super) ports: PortSet,
-    pub(super) certificate: IssuedCertificate,
+    pub(crate) names: Vec<String>,
+    pub(crate) ports: PortSet,
+    pub(crate) certificate: IssuedCertificate,
 }
 
 impl ServerRecord {
     /// `HOST:QUORUM_PORT:ELECTION_PORT`
-    pub(super) fn peer_address(&self) -> String {
+    pub(crate) fn peer_address(&self) -> String {
         format!("{}:{}", names::address(&self.host, self.ports.quorum), self.ports.election)
     }
 
     /// Its `server.N` line.
-    pub(super) fn entry(&self, is_observer: bool) -> String {
+    pub(crate) fn entry(&self, is_observer: bool) -> String {
         format!("server.{}={}{}", self.id, self.peer_address(), if is_observer { ":observer" } else { "" })
     }
 
-    pub(super) fn client_address(&self) -> String {
+    pub(crate) fn client_address(&self) -> String {
         names::address(&self.host, self.ports.client)
     }
 
     /// Whether the data directory is `data` in the server's own directory.
-    pub(super) fn has_data_inside(&self) -> bool {
+    pub(crate) fn has_data_inside(&self) -> bool {
         self.data_dir == join(&self.install_dir, "data")
     }
 
     /// Whether the user means this server: by its ID, its host or its directory.
-    pub(super) fn is_called(&self, text: &str) -> bool {
+    pub(crate) fn is_called(&self, text: &str) -> bool {
         text == self.directory
             || text.trim_start_matches("server.").parse() == Ok(self.id)
             || names::host(text).is_ok_and(|host| host == self.host)
@@ -115,40 +115,40 @@ impl ServerRecord {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct ClientRecord {
-    pub(super) name: String,
-    pub(super) super_user: bool,
+pub(crate) struct ClientRecord {
+    pub(crate) name: String,
+    pub(crate) super_user: bool,
     /// Whether a superuser's certificate has its name.
     #[serde(default)]
-    pub(super) named: bool,
+    pub(crate) named: bool,
     #[serde(default)]
-    pub(super) revoked: bool,
+    pub(crate) revoked: bool,
     /// When its certificate was issued, seconds since 1970. Releases up to 0.3.0 do not record that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) issued: Option<i64>,
+    pub(crate) issued: Option<i64>,
     /// Where its directory is when the client runs.
-    pub(super) install_dir: String,
-    pub(super) alt_names: Vec<String>,
-    pub(super) certificate: IssuedCertificate,
+    pub(crate) install_dir: String,
+    pub(crate) alt_names: Vec<String>,
+    pub(crate) certificate: IssuedCertificate,
 }
 
 impl ClientRecord {
-    pub(super) fn operator_name(&self) -> Option<&str> {
+    pub(crate) fn operator_name(&self) -> Option<&str> {
         self.named.then_some(&self.name)
     }
 
-    pub(super) fn directory(&self) -> String {
+    pub(crate) fn directory(&self) -> String {
         join(CLIENTS_DIRECTORY, &self.name)
     }
 
-    pub(super) fn is_called(&self, text: &str) -> bool {
+    pub(crate) fn is_called(&self, text: &str) -> bool {
         text == self.name || text == self.directory()
     }
 }
 
 impl Inventory {
     /// A line of the servers' zoo.cfg, as it was last known.
-    pub(super) fn setting(&self, key: &str) -> Option<&str> {
+    pub(crate) fn setting(&self, key: &str) -> Option<&str> {
         match self.running.as_ref().and_then(|running| running.settings.as_ref()) {
             Some(settings) => settings.iter().find(|setting| setting.key == key)?.value.as_deref(),
             None => self.settings.iter().rfind(|(other, _)| other == key).map(|(_, value)| &**value),
@@ -160,13 +160,13 @@ impl Inventory {
     }
 
     /// What the servers call a superuser in the scheme `x509`.
-    pub(super) fn operator_id(&self, name: Option<&str>) -> String {
+    pub(crate) fn operator_id(&self, name: Option<&str>) -> String {
         let (subject, host) = operator_names(name);
         if self.identifies_by("dns") { host } else { subject }
     }
 
     /// The same for any client.
-    pub(super) fn client_id(&self, client: &ClientRecord) -> String {
+    pub(crate) fn client_id(&self, client: &ClientRecord) -> String {
         if client.super_user {
             return self.operator_id(client.operator_name());
         }
@@ -177,13 +177,13 @@ impl Inventory {
     }
 
     /// A file of the first superuser that still has it below `root`.
-    pub(super) fn operator_file(&self, root: &str, name: &str) -> Option<PathBuf> {
+    pub(crate) fn operator_file(&self, root: &str, name: &str) -> Option<PathBuf> {
         let operators = self.clients.iter().filter(|client| client.super_user && !client.revoked);
         operators.map(|client| Path::new(root).join(client.directory()).join(name)).find(|file| file.is_file())
     }
 
     /// Reads the record. Its names become paths, so they are checked again.
-    pub(super) fn parse(text: &str) -> anyhow::Result<Self> {
+    pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
         let table: toml::Table = text.parse()?;
         let format = table.get("format").and_then(toml::Value::as_integer).context("it has no format number")?;
         ensure!(format == i64::from(FORMAT), "it has the format {format}, and this zkd reads only format {FORMAT}");
@@ -202,7 +202,7 @@ impl Inventory {
     }
 
     /// Gives each new server an ID, ports and directories. `root` is the directory that is written. Returns the IDs.
-    pub(super) fn add_servers(&mut self, requests: &[ServerRequest], root: &str) -> anyhow::Result<Vec<i64>> {
+    pub(crate) fn add_servers(&mut self, requests: &[ServerRequest], root: &str) -> anyhow::Result<Vec<i64>> {
         let mut machines: Vec<_> = self.servers.iter().map(|server| machine(&server.host).to_owned()).collect();
         machines.extend(requests.iter().map(|request| machine(&request.host).to_owned()));
         let local = machines.iter().filter(|name| *name == THIS_MACHINE).count();
@@ -294,7 +294,7 @@ impl Inventory {
     }
 
     /// Applies `--alt-name [SERVER=]NAME` to the servers with these IDs. Returns the names that are for all of them.
-    pub(super) fn add_alt_names(&mut self, arguments: &[String], ids: &[i64]) -> anyhow::Result<Vec<String>> {
+    pub(crate) fn add_alt_names(&mut self, arguments: &[String], ids: &[i64]) -> anyhow::Result<Vec<String>> {
         let mut shared = Vec::new();
         for word in names::words(arguments) {
             let (meant, name) = match word.split_once('=').filter(|(server, _)| !server.contains("://")) {
@@ -312,27 +312,27 @@ impl Inventory {
         Ok(shared)
     }
 
-    pub(super) fn servers_with<'a>(&'a self, ids: &'a [i64]) -> impl Iterator<Item = &'a ServerRecord> {
+    pub(crate) fn servers_with<'a>(&'a self, ids: &'a [i64]) -> impl Iterator<Item = &'a ServerRecord> {
         self.servers.iter().filter(|server| ids.contains(&server.id))
     }
 
     /// Whether a server runs on the machine of the commands.
-    pub(super) fn is_here(&self, server: &ServerRecord) -> bool {
+    pub(crate) fn is_here(&self, server: &ServerRecord) -> bool {
         self.only_machine.as_deref() == Some(machine(&server.host))
     }
 
     /// The servers, without those that the ensemble has removed.
-    pub(super) fn current_servers(&self) -> impl Iterator<Item = &ServerRecord> {
+    pub(crate) fn current_servers(&self) -> impl Iterator<Item = &ServerRecord> {
         let is_member = |id| self.running.as_ref().is_none_or(|running| running.has_member(id));
         self.servers.iter().filter(move |server| server.joins || is_member(server.id))
     }
 
     /// Whether the ensemble had removed a server when it was last asked. It may have been added again from another machine.
-    pub(super) fn has_removed_servers(&self) -> bool {
+    pub(crate) fn has_removed_servers(&self) -> bool {
         self.current_servers().count() < self.servers.len()
     }
 
-    pub(super) fn connection_string(&self) -> String {
+    pub(crate) fn connection_string(&self) -> String {
         self.current_servers().map(ServerRecord::client_address).collect::<Vec<_>>().join(",")
     }
 }

@@ -22,11 +22,11 @@ use crate::server::config_files;
 /// The servers' CA signs the superuser's certificate. Without an alternative name, its common name would count as a host name.
 const SUPER_ALT_NAME: &str = "superuser.invalid";
 /// Certificates are valid from this many seconds ago, because the clocks of other hosts may be behind.
-pub(super) const CLOCK_SKEW_S: i64 = 3600;
+pub(crate) const CLOCK_SKEW_S: i64 = 3600;
 
 /// Whom a certificate is for.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum CertificateHolder<'a> {
+pub(crate) enum CertificateHolder<'a> {
     /// A member, with its ID and all its names and addresses.
     Server(i64, &'a [String]),
     /// An application, with its name and its alternative names.
@@ -36,32 +36,32 @@ pub(super) enum CertificateHolder<'a> {
 }
 
 /// The subject and the alternative name of a superuser's certificate.
-pub(super) fn operator_names(name: Option<&str>) -> (String, String) {
+pub(crate) fn operator_names(name: Option<&str>) -> (String, String) {
     let host = |name: &str| format!("{}.{SUPER_ALT_NAME}", name.to_ascii_lowercase().replace(['@', '_', '.'], "-"));
     (format!("CN={},OU=operators", name.unwrap_or("super")), name.map_or_else(|| SUPER_ALT_NAME.to_owned(), host))
 }
 
 /// What is remembered of a certificate.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct IssuedCertificate {
+pub(crate) struct IssuedCertificate {
     /// In hexadecimal, as OpenSSL prints it.
-    pub(super) serial: String,
+    pub(crate) serial: String,
     /// Seconds since 1970.
-    pub(super) expires: i64,
+    pub(crate) expires: i64,
 }
 
 /// A self-signed CA with its key.
-pub(super) struct Authority {
+pub(crate) struct Authority {
     key: Zeroizing<KeyPair>,
     name: String,
     /// The CA's certificate.
-    pub(super) pem: String,
-    pub(super) certificate: IssuedCertificate,
+    pub(crate) pem: String,
+    pub(crate) certificate: IssuedCertificate,
 }
 
 impl Authority {
     /// A new CA. Its name gets a random suffix, so that one trust store can hold the CAs of several ensembles.
-    pub(super) fn new(purpose: &str, now: i64, expires: i64) -> anyhow::Result<Self> {
+    pub(crate) fn new(purpose: &str, now: i64, expires: i64) -> anyhow::Result<Self> {
         let name = format!("zkd {purpose} CA {}", hex::encode(secret_bytes::<4>()?));
         let mut new = Self { key: new_key()?, name, pem: String::new(), certificate: IssuedCertificate::default() };
         new.extend(now, expires)?;
@@ -69,7 +69,7 @@ impl Authority {
     }
 
     /// Reads a CA that [`Self::new`] has made.
-    pub(super) fn read(certificate_file: &Path, key_file: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn read(certificate_file: &Path, key_file: &Path) -> anyhow::Result<Self> {
         let (certificate_name, key_name) = (certificate_file.display(), key_file.display());
         let key = Zeroizing::new(fs::read(key_file).with_context(|| format!("read the CA's key {key_name}"))?);
         let key = str::from_utf8(&key).ok().and_then(|text| KeyPair::from_pem(text).ok());
@@ -81,7 +81,7 @@ impl Authority {
 
     /// Makes a new certificate for the CA itself. Name and key stay, so the old and the new certificate verify the same
     /// certificates, and can be exchanged in any order.
-    pub(super) fn extend(&mut self, now: i64, expires: i64) -> anyhow::Result<()> {
+    pub(crate) fn extend(&mut self, now: i64, expires: i64) -> anyhow::Result<()> {
         let (mut params, certificate) = parameters(now, expires)?;
         params.distinguished_name.push(DnType::CommonName, &*self.name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -91,12 +91,12 @@ impl Authority {
         Ok(())
     }
 
-    pub(super) fn key_pem(&self) -> Zeroizing<String> {
+    pub(crate) fn key_pem(&self) -> Zeroizing<String> {
         Zeroizing::new(self.key.serialize_pem())
     }
 
     /// Returns a new key and its certificate as one PEM file. The certificate expires with the CA at the latest.
-    pub(super) fn issue(
+    pub(crate) fn issue(
         &self,
         holder: CertificateHolder<'_>,
         now: i64,
@@ -138,14 +138,14 @@ impl Authority {
 }
 
 /// The certificate of a CA, as it is in a file.
-pub(super) struct AuthorityCertificate {
+pub(crate) struct AuthorityCertificate {
     pem: String,
     name: String,
     public_key: Vec<u8>,
-    pub(super) issued: IssuedCertificate,
+    pub(crate) issued: IssuedCertificate,
 }
 
-pub(super) fn read_certificate(file: &Path) -> anyhow::Result<AuthorityCertificate> {
+pub(crate) fn read_certificate(file: &Path) -> anyhow::Result<AuthorityCertificate> {
     let pem = format!("{}\n", config_files::read(file)?.trim());
     let invalid = || anyhow!("{} is not a CA's certificate in PEM", file.display());
     let (_, block) = parse_x509_pem(pem.as_bytes()).map_err(|_| invalid())?;

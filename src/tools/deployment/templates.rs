@@ -12,13 +12,13 @@ use crate::security::secret_bytes;
 use crate::tools::values;
 
 /// A server's key and certificate. They are in one file, so that a rename replaces both at once.
-pub(super) const SERVER_PEM: &str = "server.pem";
-pub(super) const CLIENT_PEM: &str = "client.pem";
+pub(crate) const SERVER_PEM: &str = "server.pem";
+pub(crate) const CLIENT_PEM: &str = "client.pem";
 /// The certificate of the servers' CA.
-pub(super) const CA_PEM: &str = "ca.pem";
+pub(crate) const CA_PEM: &str = "ca.pem";
 /// The certificates of both CAs.
-pub(super) const CLIENT_CAS_PEM: &str = "client-cas.pem";
-pub(super) const CLIENT_CFG: &str = "client.cfg";
+pub(crate) const CLIENT_CAS_PEM: &str = "client-cas.pem";
+pub(crate) const CLIENT_CFG: &str = "client.cfg";
 
 /// How the line with the connection string begins in a client's configuration.
 const SERVERS_LINE: &str = "zkd.server=";
@@ -33,7 +33,7 @@ const FIXED_KEYS: [(&str, &str); 5] = [
 ];
 
 /// Parses the value of `--setting`.
-pub(super) fn setting(text: &str) -> anyhow::Result<(String, String)> {
+pub(crate) fn setting(text: &str) -> anyhow::Result<(String, String)> {
     let (key, value) = key_value(text).map_err(anyhow::Error::msg)?;
     let key = key.strip_prefix("zookeeper.").unwrap_or(&key);
     let is_key = !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
@@ -48,14 +48,14 @@ pub(super) fn setting(text: &str) -> anyhow::Result<(String, String)> {
 }
 
 /// The values of `--setting` in their normal form. The meaning of one can depend on another.
-pub(super) fn checked_settings(settings: &[(String, String)]) -> anyhow::Result<Vec<(String, String)>> {
+pub(crate) fn checked_settings(settings: &[(String, String)]) -> anyhow::Result<Vec<(String, String)>> {
     let context = ValueContext::of(&Config::valid_part("", "", settings));
     settings.iter().map(|(key, value)| Ok((key.clone(), values::setting(key, value, context)?))).collect()
 }
 
 /// The settings that keep the applications of a new ensemble apart. They are not in the text below, so that a new member of an older
 /// ensemble matches the others.
-pub(super) fn safeguards(inventory: &Inventory) -> anyhow::Result<Vec<(String, String)>> {
+pub(crate) fn safeguards(inventory: &Inventory) -> anyhow::Result<Vec<(String, String)>> {
     let all = [
         ("enforceQuota", "true".to_owned()),
         ("protectQuotasAndRoot", "true".to_owned()),
@@ -66,7 +66,7 @@ pub(super) fn safeguards(inventory: &Inventory) -> anyhow::Result<Vec<(String, S
 }
 
 /// A server that joins a running ensemble lists itself as an observer, until `zkd member add` gives it a vote.
-pub(super) fn zoo_cfg(inventory: &Inventory, server: &ServerRecord) -> String {
+pub(crate) fn zoo_cfg(inventory: &Inventory, server: &ServerRecord) -> String {
     let file = |name| escaped_value(&join(&server.install_dir, name));
     let (own, ca, client_cas) = (file(SERVER_PEM), file(CA_PEM), file(CLIENT_CAS_PEM));
     let (id, host, data_dir) = (server.id, &server.host, escaped_value(&server.data_dir));
@@ -144,7 +144,7 @@ standaloneEnabled=false
 
 /// A zoo.cfg with the ensemble's members and settings, whose server founds no ensemble. The user's other changes stay. `None` if
 /// a server runs on this file, and so keeps its members up to date.
-pub(super) fn with_running_ensemble(text: &str, running: &RunningEnsemble, server: &ServerRecord) -> Option<String> {
+pub(crate) fn with_running_ensemble(text: &str, running: &RunningEnsemble, server: &ServerRecord) -> Option<String> {
     // A secret that the leader has not told keeps its line.
     let reported = running.settings.iter().flatten().map(|setting| (&*setting.key, setting.value.as_deref()));
     let mut wanted: BTreeMap<_, _> = reported.chain([("db.autocreate", Some("false"))]).collect();
@@ -181,7 +181,7 @@ pub(super) fn with_running_ensemble(text: &str, running: &RunningEnsemble, serve
     Some(result)
 }
 
-pub(super) fn client_cfg(inventory: &Inventory, client: &ClientRecord) -> String {
+pub(crate) fn client_cfg(inventory: &Inventory, client: &ClientRecord) -> String {
     let file = |name| escaped_value(&join(&client.install_dir, name));
     let (own, ca, servers) = (file(CLIENT_PEM), file(CA_PEM), inventory.connection_string());
     let who =
@@ -202,7 +202,7 @@ zookeeper.ssl.trustStore.type=PEM
 }
 
 /// A client's configuration with the current servers. The user's other changes stay.
-pub(super) fn with_current_servers(inventory: &Inventory, client_cfg: &str) -> String {
+pub(crate) fn with_current_servers(inventory: &Inventory, client_cfg: &str) -> String {
     let current = format!("{SERVERS_LINE}{}\n", inventory.connection_string());
     client_cfg.split_inclusive('\n').map(|line| if line.starts_with(SERVERS_LINE) { &*current } else { line }).collect()
 }

@@ -13,22 +13,22 @@ use crate::terminal::shell_word::quoted;
 
 /// The service of the Debian package and of conf/zkd.service runs as this user.
 const INSTALL: &str = "sudo install -o zookeeper -g zookeeper";
-pub(super) const INSTALL_SCRIPT: &str = "install.sh";
+pub(crate) const INSTALL_SCRIPT: &str = "install.sh";
 
 /// Numbered steps, each with its commands.
 #[derive(Debug, Default)]
-pub(super) struct OperatorSteps(Vec<(String, Vec<String>)>);
+pub(crate) struct OperatorSteps(Vec<(String, Vec<String>)>);
 
 impl OperatorSteps {
     /// Adds a step, unless it has no commands.
-    pub(super) fn add(&mut self, title: &str, commands: Vec<String>) {
+    pub(crate) fn add(&mut self, title: &str, commands: Vec<String>) {
         if !commands.is_empty() {
             self.0.push((title.to_owned(), commands));
         }
     }
 
     /// Puts the directories of new servers in place, and starts the servers.
-    pub(super) fn install(&mut self, inventory: &Inventory, ids: &[i64], root: &str) {
+    pub(crate) fn install(&mut self, inventory: &Inventory, ids: &[i64], root: &str) {
         let (here, elsewhere): (Vec<_>, Vec<_>) =
             inventory.servers_with(ids).partition(|server| inventory.is_here(server));
         let mut commands = Vec::new();
@@ -60,7 +60,7 @@ impl OperatorSteps {
     }
 
     /// Replaces these files of running servers, each by a rename.
-    pub(super) fn replace(&mut self, inventory: &Inventory, ids: &[i64], root: &str, files: &[&str]) {
+    pub(crate) fn replace(&mut self, inventory: &Inventory, ids: &[i64], root: &str, files: &[&str]) {
         let (here, elsewhere): (Vec<_>, Vec<_>) =
             inventory.servers_with(ids).partition(|server| inventory.is_here(server));
         let replace = |install: &str, sudo: &str, from: &str, server: &ServerRecord| {
@@ -80,7 +80,7 @@ impl OperatorSteps {
         self.add("Replace the files on each host:", commands.collect());
     }
 
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let step = |(number, (title, commands)): (usize, &(String, Vec<String>))| {
             format!("\n{number}. {title}\n     {}\n", commands.join("\n     "))
         };
@@ -97,7 +97,7 @@ fn copy_to_host(server: &ServerRecord, all: &[&ServerRecord], root: &str) -> (St
     (format!("ssh {host} rm -rf {copy} && scp -rp {} {target}", quoted(&join(root, &server.directory))), copy)
 }
 
-pub(super) fn install_script(server: &ServerRecord) -> String {
+pub(crate) fn install_script(server: &ServerRecord) -> String {
     let (installed, data) = (quoted(&server.install_dir), quoted(&server.data_dir));
     let start = match &*server.install_dir {
         SERVICE_INSTALL_DIR => "sudo systemctl enable zkd\nsudo systemctl restart zkd".to_owned(),
@@ -147,16 +147,16 @@ fi"#
 }
 
 /// The command that makes zkd's commands use the client configuration in this directory.
-pub(super) fn use_client(directory: &str) -> String {
+pub(crate) fn use_client(directory: &str) -> String {
     format!("export ZKD_CLIENT_CONFIGURATION={}", quoted(&join(directory, CLIENT_CFG)))
 }
 
 /// A time in seconds since 1970.
-pub(super) fn show_expiry(seconds: i64) -> String {
+pub(crate) fn show_expiry(seconds: i64) -> String {
     Timestamp::from_second(seconds)
         .map_or_else(|_| seconds.to_string(), |time| time.strftime("%Y-%m-%d %H:%M UTC").to_string())
 }
 
-pub(super) fn print_note(note: &str) {
+pub(crate) fn print_note(note: &str) {
     print_error_line(format!("zkd: note: {}", Safe(note)));
 }

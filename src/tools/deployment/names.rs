@@ -13,27 +13,27 @@ const LABEL_BYTES_MAX: usize = 63;
 /// The limit of a common name in X.509.
 const CLIENT_NAME_BYTES_MAX: usize = 64;
 /// What [`machine`] returns for every loopback address.
-pub(super) const THIS_MACHINE: &str = "localhost";
+pub(crate) const THIS_MACHINE: &str = "localhost";
 
 /// A server as the user has named it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct ServerRequest {
-    pub(super) id: Option<i64>,
-    pub(super) host: String,
-    pub(super) client_port: Option<u16>,
+pub(crate) struct ServerRequest {
+    pub(crate) id: Option<i64>,
+    pub(crate) host: String,
+    pub(crate) client_port: Option<u16>,
     /// The quorum port and the election port.
-    pub(super) peer_ports: Option<(u16, u16)>,
-    pub(super) observer: bool,
+    pub(crate) peer_ports: Option<(u16, u16)>,
+    pub(crate) observer: bool,
 }
 
 /// Splits arguments at commas and blanks.
-pub(super) fn words(arguments: &[String]) -> impl Iterator<Item = &str> {
+pub(crate) fn words(arguments: &[String]) -> impl Iterator<Item = &str> {
     let is_separator = |c: char| c == ',' || c == '\u{feff}' || c.is_whitespace();
     arguments.iter().flat_map(move |argument| argument.split(is_separator)).filter(|word| !word.is_empty())
 }
 
 /// Parses `[[server.]ID=]HOST[:CLIENT_PORT]` or `[[server.]ID=]HOST:QUORUM_PORT:ELECTION_PORT[:ROLE][;CLIENT_PORT]`.
-pub(super) fn server(text: &str) -> anyhow::Result<ServerRequest> {
+pub(crate) fn server(text: &str) -> anyhow::Result<ServerRequest> {
     read_server(text).with_context(|| format!("invalid server {:?}", beginning(text)))
 }
 
@@ -70,12 +70,12 @@ fn read_server(text: &str) -> anyhow::Result<ServerRequest> {
     Ok(request)
 }
 
-pub(super) fn port(text: &str) -> anyhow::Result<u16> {
+pub(crate) fn port(text: &str) -> anyhow::Result<u16> {
     text.trim().parse().ok().filter(|port| *port != 0).context("a port is a number from 1 to 65535")
 }
 
 /// A host name in lower case without a final dot, or an address in its shortest form.
-pub(super) fn host(text: &str) -> anyhow::Result<String> {
+pub(crate) fn host(text: &str) -> anyhow::Result<String> {
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     if let Ok(address) = bare.parse::<IpAddr>().map(|address| address.to_canonical()) {
         ensure!(!address.is_unspecified() && !address.is_multicast(), "{address} is not the address of one host");
@@ -98,22 +98,22 @@ pub(super) fn host(text: &str) -> anyhow::Result<String> {
 }
 
 /// Hosts with the same result are one machine, as far as their names tell.
-pub(super) fn machine(host: &str) -> &str {
+pub(crate) fn machine(host: &str) -> &str {
     let is_loopback = host.ends_with(".localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     if is_loopback { THIS_MACHINE } else { host }
 }
 
 /// `HOST:PORT`, with brackets around an IPv6 address.
-pub(super) fn address(host: &str, port: u16) -> String {
+pub(crate) fn address(host: &str, port: u16) -> String {
     format!("{}:{port}", bracketed(host))
 }
 
-pub(super) fn bracketed(host: &str) -> String {
+pub(crate) fn bracketed(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }
 
 /// An alternative name of a certificate: a host, a wildcard such as `*.example.org`, or a URI.
-pub(super) fn alt_name(text: &str) -> anyhow::Result<String> {
+pub(crate) fn alt_name(text: &str) -> anyhow::Result<String> {
     let name = match text.strip_prefix("*.") {
         _ if text.contains("://") => {
             let is_uri = text.parse::<hyper::Uri>().is_ok() && text.bytes().all(|byte| byte.is_ascii_graphic());
@@ -126,7 +126,7 @@ pub(super) fn alt_name(text: &str) -> anyhow::Result<String> {
 }
 
 /// The name of a client. It needs no escapes in a distinguished name or in an ACL, so it cannot spell another subject.
-pub(super) fn client_name(text: &str) -> anyhow::Result<String> {
+pub(crate) fn client_name(text: &str) -> anyhow::Result<String> {
     let name = text.trim();
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte);
     ensure!(
@@ -141,7 +141,7 @@ pub(super) fn client_name(text: &str) -> anyhow::Result<String> {
 }
 
 /// The absolute path of a directory on this machine.
-pub(super) fn local_directory(path: &Path) -> anyhow::Result<String> {
+pub(crate) fn local_directory(path: &Path) -> anyhow::Result<String> {
     let path = match path.strip_prefix("~") {
         Ok(rest) => env::home_dir().context("cannot expand ~, because HOME is not set")?.join(rest),
         Err(_) => path.to_owned(),
@@ -150,7 +150,7 @@ pub(super) fn local_directory(path: &Path) -> anyhow::Result<String> {
 }
 
 /// The path of a directory on any host, if configuration files can carry it.
-pub(super) fn directory(path: &Path) -> anyhow::Result<String> {
+pub(crate) fn directory(path: &Path) -> anyhow::Result<String> {
     ensure!(path.is_absolute(), "{} must be an absolute path, because it is on another host", path.display());
     let clean: PathBuf = path.components().filter(|part| *part != Component::CurDir).collect();
     let is_writable = |c: char| !c.is_control() && !is_harmful(c) && c.len_utf16() == 1;
@@ -161,7 +161,7 @@ pub(super) fn directory(path: &Path) -> anyhow::Result<String> {
 }
 
 /// A path below a directory.
-pub(super) fn join(directory: &str, name: &str) -> String {
+pub(crate) fn join(directory: &str, name: &str) -> String {
     format!("{}/{name}", directory.trim_end_matches('/'))
 }
 

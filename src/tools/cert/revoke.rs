@@ -7,9 +7,6 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use jiff::Timestamp;
 
-use super::authority::CLOCK_SKEW_S;
-use super::directory::{EnsembleDirectory, connect_as_operator};
-use super::templates::CLIENT_CFG;
 use crate::client::api::parameters::UpTo;
 use crate::client::api::sessions::{LIMIT_MAX, SessionRow};
 use crate::client::api::{ListSessions, ListSettings, SetSetting};
@@ -18,6 +15,9 @@ use crate::config::RevokedIdentity;
 use crate::terminal::print_error_line;
 use crate::terminal::safe_text::Safe;
 use crate::tools::connect_args::ConnectArgs;
+use crate::tools::deployment::authority::CLOCK_SKEW_S;
+use crate::tools::deployment::directory::{EnsembleDirectory, connect_as_operator};
+use crate::tools::deployment::templates::CLIENT_CFG;
 use crate::tools::remote::{Remote, any_member};
 
 /// How many connected clients are named.

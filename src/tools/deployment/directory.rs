@@ -27,29 +27,29 @@ use crate::tools::connect_args::ConnectArgs;
 use crate::tools::remote::Remote;
 use crate::tools::values;
 
-pub(super) const DEFAULT_DIRECTORY: &str = "zkd-ensemble";
+pub(crate) const DEFAULT_DIRECTORY: &str = "zkd-ensemble";
 const INVENTORY_FILE: &str = "ensemble.toml";
 /// The names of the CAs' files in [`CA_DIRECTORY`], without `.pem` and `.key`.
-pub(super) const SERVER_CA: &str = "server-ca";
-pub(super) const CLIENT_CA: &str = "client-ca";
-pub(super) const DAY_S: i64 = 86_400;
+pub(crate) const SERVER_CA: &str = "server-ca";
+pub(crate) const CLIENT_CA: &str = "client-ca";
+pub(crate) const DAY_S: i64 = 86_400;
 const LIFETIME_DAYS_MAX: i64 = 36_500;
 const CA_LIFETIME_S: i64 = 3650 * DAY_S;
 
 /// Parses the lifetime of a certificate, into seconds.
-pub(super) fn lifetime(text: &str) -> anyhow::Result<i64> {
+pub(crate) fn lifetime(text: &str) -> anyhow::Result<i64> {
     let seconds = values::retention(text)?.as_secs();
     let seconds = i64::try_from(seconds).ok().filter(|seconds| (1..=LIFETIME_DAYS_MAX * DAY_S).contains(seconds));
     seconds.with_context(|| format!("a certificate can be valid for 1s to {LIFETIME_DAYS_MAX}d"))
 }
 
 /// The lifetime of a CA if the user has chosen none.
-pub(super) fn default_ca_lifetime(valid_for: i64) -> i64 {
+pub(crate) fn default_ca_lifetime(valid_for: i64) -> i64 {
     CA_LIFETIME_S.max(valid_for)
 }
 
 /// Reads the record of the ensemble in `root`.
-pub(super) fn read_inventory(root: &str) -> anyhow::Result<Inventory> {
+pub(crate) fn read_inventory(root: &str) -> anyhow::Result<Inventory> {
     let file = Path::new(root).join(CA_DIRECTORY).join(INVENTORY_FILE);
     ensure!(
         !matches!(file.try_exists(), Ok(false)),
@@ -60,7 +60,7 @@ pub(super) fn read_inventory(root: &str) -> anyhow::Result<Inventory> {
 }
 
 /// Connects as the options say, or else as a superuser of this directory.
-pub(super) fn connect_as_operator(directory: &Path, connect: &ConnectArgs) -> anyhow::Result<Remote> {
+pub(crate) fn connect_as_operator(directory: &Path, connect: &ConnectArgs) -> anyhow::Result<Remote> {
     let root = names::local_directory(directory)?;
     connect
         .or_client_file(read_inventory(&root).ok().and_then(|inventory| inventory.operator_file(&root, CLIENT_CFG)))
@@ -68,7 +68,7 @@ pub(super) fn connect_as_operator(directory: &Path, connect: &ConnectArgs) -> an
 }
 
 /// The path of a CA's certificate (`pem`) or key (`key`).
-pub(super) fn ca_file(root: &str, ca: &str, extension: &str) -> String {
+pub(crate) fn ca_file(root: &str, ca: &str, extension: &str) -> String {
     join(root, &format!("{CA_DIRECTORY}/{ca}.{extension}"))
 }
 
@@ -77,14 +77,14 @@ fn read_authority(root: &str, ca: &str) -> anyhow::Result<Authority> {
 }
 
 /// An ensemble's directory with changes that are not written yet.
-pub(super) struct EnsembleDirectory {
-    pub(super) root: String,
-    pub(super) inventory: Inventory,
+pub(crate) struct EnsembleDirectory {
+    pub(crate) root: String,
+    pub(crate) inventory: Inventory,
     /// The lifetime of the certificates that are issued now, in seconds.
-    pub(super) valid_for: i64,
+    pub(crate) valid_for: i64,
     /// What the user should know about the result.
-    pub(super) notes: Vec<String>,
-    pub(super) files: StagedFiles,
+    pub(crate) notes: Vec<String>,
+    pub(crate) files: StagedFiles,
     server_ca: Authority,
     client_ca: Authority,
     now: i64,
@@ -92,7 +92,7 @@ pub(super) struct EnsembleDirectory {
 
 impl EnsembleDirectory {
     /// Begins a new directory with new CAs.
-    pub(super) fn create(
+    pub(crate) fn create(
         root: String,
         files: StagedFiles,
         inventory: Inventory,
@@ -110,7 +110,7 @@ impl EnsembleDirectory {
         Ok(new)
     }
 
-    pub(super) fn open(path: &Path, valid_for: Option<i64>) -> anyhow::Result<Self> {
+    pub(crate) fn open(path: &Path, valid_for: Option<i64>) -> anyhow::Result<Self> {
         let root = names::local_directory(path)?;
         // This explains a wrong directory better than the lock would. Only what is read under the lock is current.
         read_inventory(&root)?;
@@ -122,19 +122,19 @@ impl EnsembleDirectory {
     }
 
     /// A revocation tells certificates apart only by the second in which they were issued.
-    pub(super) fn await_next_second(&mut self) {
+    pub(crate) fn await_next_second(&mut self) {
         let now = Timestamp::now();
         std::thread::sleep(Duration::from_millis(1001 - u64::from(now.subsec_millisecond().unsigned_abs())));
         self.now = Timestamp::now().as_second();
     }
 
     /// When the first of the CAs expires, in seconds since 1970.
-    pub(super) fn ca_expiry(&self) -> i64 {
+    pub(crate) fn ca_expiry(&self) -> i64 {
         self.server_ca.certificate.expires.min(self.client_ca.certificate.expires)
     }
 
     /// Makes both CAs valid for this many seconds from now.
-    pub(super) fn extend_authorities(&mut self, valid_for: i64) -> anyhow::Result<()> {
+    pub(crate) fn extend_authorities(&mut self, valid_for: i64) -> anyhow::Result<()> {
         for (name, ca) in [(SERVER_CA, &mut self.server_ca), (CLIENT_CA, &mut self.client_ca)] {
             ca.extend(self.now, self.now + valid_for)?;
             self.files.public(CA_DIRECTORY, &format!("{name}.pem"), &ca.pem);
@@ -143,7 +143,7 @@ impl EnsembleDirectory {
     }
 
     /// Brings the configurations of all servers and clients up to date. Adds a note if the ensemble cannot be asked.
-    pub(super) fn follow_ensemble(&mut self) {
+    pub(crate) fn follow_ensemble(&mut self) {
         match RunningEnsemble::ask(&self.root, &self.inventory) {
             Ok(running) => self.adopt(running),
             Err(error) => self.notes.push(format!(
@@ -153,7 +153,7 @@ impl EnsembleDirectory {
     }
 
     /// The operator says that the ensemble exists, so no file may found another, even if it was never reached from here.
-    pub(super) fn mark_founded(&mut self) {
+    pub(crate) fn mark_founded(&mut self) {
         if self.inventory.running.is_none() {
             let members = self.inventory.servers.iter().filter(|server| !server.joins);
             let entries = members.map(|server| server.entry(server.observer)).collect();
@@ -177,13 +177,13 @@ impl EnsembleDirectory {
     }
 
     /// Writes the directories of new servers that are in the inventory already.
-    pub(super) fn write_servers(&mut self, ids: &[i64]) -> anyhow::Result<()> {
+    pub(crate) fn write_servers(&mut self, ids: &[i64]) -> anyhow::Result<()> {
         self.inventory.servers_with(ids).try_for_each(|server| self.files.new_directory(&server.directory))?;
         self.complete_servers(ids)
     }
 
     /// Writes everything that these servers need on an empty host. An existing zoo.cfg stays.
-    pub(super) fn complete_servers(&mut self, ids: &[i64]) -> anyhow::Result<()> {
+    pub(crate) fn complete_servers(&mut self, ids: &[i64]) -> anyhow::Result<()> {
         for server in self.inventory.servers_with(ids) {
             let text = zoo_cfg(&self.inventory, server);
             let config = Config::parse("zoo.cfg", &text, &[]).context("a server would refuse these settings")?;
@@ -205,7 +205,7 @@ impl EnsembleDirectory {
     }
 
     /// Writes a new key and certificate for these servers, and the current certificates of the CAs.
-    pub(super) fn certify_servers(&mut self, ids: &[i64]) -> anyhow::Result<()> {
+    pub(crate) fn certify_servers(&mut self, ids: &[i64]) -> anyhow::Result<()> {
         let expires = self.expiry();
         for server in self.inventory.servers.iter_mut().filter(|server| ids.contains(&server.id)) {
             let holder = CertificateHolder::Server(server.id, &server.names);
@@ -219,7 +219,7 @@ impl EnsembleDirectory {
     }
 
     /// Adds a client to the inventory, and writes its directory.
-    pub(super) fn add_client(&mut self, client: ClientRecord) -> anyhow::Result<()> {
+    pub(crate) fn add_client(&mut self, client: ClientRecord) -> anyhow::Result<()> {
         let name = client.name.clone();
         ensure!(
             self.inventory.clients.iter().all(|other| other.name != name),
@@ -232,7 +232,7 @@ impl EnsembleDirectory {
     }
 
     /// Writes a new key and certificate for these clients, and the current certificate of the servers' CA.
-    pub(super) fn certify_clients(&mut self, names: &[String]) -> anyhow::Result<()> {
+    pub(crate) fn certify_clients(&mut self, names: &[String]) -> anyhow::Result<()> {
         let expires = self.expiry();
         for client in self.inventory.clients.iter_mut().filter(|client| names.contains(&client.name)) {
             let (ca, holder) = match client.super_user {
@@ -248,7 +248,7 @@ impl EnsembleDirectory {
     }
 
     /// Names the current servers in the configurations of those clients whose directories are still here.
-    pub(super) fn update_clients(&mut self) {
+    pub(crate) fn update_clients(&mut self) {
         for directory in self.inventory.clients.iter().map(ClientRecord::directory) {
             if let Ok(text) = fs::read_to_string(Path::new(&self.root).join(&directory).join(CLIENT_CFG)) {
                 self.files.public(&directory, CLIENT_CFG, &with_current_servers(&self.inventory, &text));
@@ -270,7 +270,7 @@ impl EnsembleDirectory {
     }
 
     /// Writes all changes, the inventory last. Returns it, and prints the notes.
-    pub(super) fn commit(mut self) -> anyhow::Result<Inventory> {
+    pub(crate) fn commit(mut self) -> anyhow::Result<Inventory> {
         let text = format!("# The record of this ensemble, kept by `zkd cert`.\n{}", toml::to_string(&self.inventory)?);
         self.files.secret(CA_DIRECTORY, INVENTORY_FILE, Zeroizing::new(text));
         self.files.commit()?;

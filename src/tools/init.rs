@@ -1,20 +1,6 @@
 //! `zkd init`: writes the configuration and the certificates of a new, secure ensemble. `zkd cert` maintains them, and
 //! `zkd app` adds applications.
 
-pub(crate) mod app;
-mod app_list;
-mod authority;
-pub(crate) mod cert;
-mod directory;
-mod expiry;
-mod inventory;
-mod names;
-mod revoke;
-mod running;
-mod staging;
-mod steps;
-mod templates;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,22 +10,19 @@ use anyhow::{Context, ensure};
 use clap::Args;
 use zeroize::Zeroizing;
 
-use self::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, default_ca_lifetime, lifetime};
-use self::inventory::{CA_DIRECTORY, CLIENTS_DIRECTORY, ClientRecord, FORMAT, Inventory, PortSet};
-use self::names::{ServerRequest, THIS_MACHINE, join, machine};
-pub(super) use self::running::update_directory;
-use self::staging::{INCOMPLETE, StagedFiles, create_directories};
-use self::steps::{OperatorSteps, show_expiry, use_client};
-use self::templates::CLIENT_CFG;
+use super::deployment::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, default_ca_lifetime, lifetime};
+use super::deployment::inventory::{CA_DIRECTORY, CLIENTS_DIRECTORY, ClientRecord, FORMAT, Inventory, PortSet};
+use super::deployment::names::{ServerRequest, THIS_MACHINE, join, machine};
+use super::deployment::staging::{INCOMPLETE, StagedFiles, create_directories};
+use super::deployment::steps::{OperatorSteps, show_expiry, use_client};
+use super::deployment::templates::CLIENT_CFG;
+use super::deployment::{SUPER_AUTH, names, new_super_login, templates};
 use crate::database::auth::digest_id;
-use crate::security::secret_bytes;
 use crate::terminal::shell_word::quoted;
 use crate::terminal::{align, print_text};
 
 /// The name of the first client, who is the superuser.
 const ADMIN: &str = "admin";
-/// The file with the superuser's password, in the format of `--auth-file`.
-pub(super) const SUPER_AUTH: &str = "super.auth";
 const SERVERS_MAX: usize = 255;
 
 #[derive(Debug, Args)]
@@ -122,12 +105,6 @@ pub(crate) fn run(args: &InitArgs) -> anyhow::Result<ExitCode> {
     }
     print_text(&report(&written?, &root));
     Ok(ExitCode::SUCCESS)
-}
-
-/// `super:PASSWORD`, with a random password.
-pub(super) fn new_super_login() -> std::io::Result<Zeroizing<String>> {
-    let password = Zeroizing::new(hex::encode(Zeroizing::new(secret_bytes::<16>()?).as_slice()));
-    Ok(Zeroizing::new(["super:", &password].concat()))
 }
 
 /// Decides everything about the servers, before anything is written.

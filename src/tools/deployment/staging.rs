@@ -12,14 +12,14 @@ use zeroize::Zeroizing;
 use crate::disk::sync_dir;
 
 /// The temporary directory. If a killed command has left it, the next one removes it.
-pub(super) const INCOMPLETE: &str = ".incomplete";
+pub(crate) const INCOMPLETE: &str = ".incomplete";
 const SECRET_MODE: u32 = 0o600;
 const PUBLIC_MODE: u32 = 0o644;
 const GROUP_READS: u32 = 0o040;
 const DIRECTORY_MODE: u32 = 0o700;
 
 /// Files that wait to be written below one directory, which is locked against other commands.
-pub(super) struct StagedFiles {
+pub(crate) struct StagedFiles {
     root: PathBuf,
     _lock: File,
     /// Directories that must not exist yet. Each appears with all its files at once.
@@ -34,7 +34,7 @@ struct StagedFile {
 }
 
 impl StagedFiles {
-    pub(super) fn lock(root: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn lock(root: &Path) -> anyhow::Result<Self> {
         let lock = File::open(root).with_context(|| format!("open {}", root.display()))?;
         // Some network file systems cannot lock a directory, which is no reason to refuse them.
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
@@ -44,23 +44,23 @@ impl StagedFiles {
     }
 
     /// Declares a directory as new. Files in any other directory replace those that are there.
-    pub(super) fn new_directory(&mut self, directory: &str) -> anyhow::Result<()> {
+    pub(crate) fn new_directory(&mut self, directory: &str) -> anyhow::Result<()> {
         let path = self.root.join(directory);
         ensure!(path.symlink_metadata().is_err(), "{} already exists, and is not overwritten", path.display());
         self.new_directories.push(directory.into());
         Ok(())
     }
 
-    pub(super) fn secret(&mut self, directory: &str, name: &str, text: Zeroizing<String>) {
+    pub(crate) fn secret(&mut self, directory: &str, name: &str, text: Zeroizing<String>) {
         self.files.push(StagedFile { path: Path::new(directory).join(name), text, mode: SECRET_MODE });
     }
 
-    pub(super) fn public(&mut self, directory: &str, name: &str, text: &str) {
+    pub(crate) fn public(&mut self, directory: &str, name: &str, text: &str) {
         let text = Zeroizing::new(text.to_owned());
         self.files.push(StagedFile { path: Path::new(directory).join(name), text, mode: PUBLIC_MODE });
     }
 
-    pub(super) fn commit(self) -> anyhow::Result<()> {
+    pub(crate) fn commit(self) -> anyhow::Result<()> {
         let staging = self.root.join(INCOMPLETE);
         let _none_left = fs::remove_dir_all(&staging);
         let mut moved = Vec::new();
@@ -123,7 +123,7 @@ impl StagedFile {
 }
 
 /// Creates a directory and its missing parents, for their owner alone, whatever the umask is.
-pub(super) fn create_directories(path: &Path) -> io::Result<()> {
+pub(crate) fn create_directories(path: &Path) -> io::Result<()> {
     let missing: Vec<_> = path.ancestors().take_while(|directory| !directory.is_dir()).collect();
     for directory in missing.into_iter().rev() {
         // A path that ends with `..` exists as soon as its parent does.

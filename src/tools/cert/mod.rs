@@ -1,5 +1,8 @@
 //! `zkd cert`: issues and renews the certificates of an ensemble that `zkd init` has set up.
 
+mod expiry;
+mod revoke;
+
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -7,13 +10,12 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 
-use super::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, default_ca_lifetime, lifetime};
-use super::expiry;
-use super::inventory::{CLIENTS_DIRECTORY, ClientRecord, Inventory, SUPER_PATTERN};
-use super::names::{self, ServerRequest, join};
-use super::revoke::{self, RevokeArgs};
-use super::steps::{OperatorSteps, show_expiry, use_client};
-use super::templates::{CA_PEM, CLIENT_CAS_PEM, CLIENT_CFG, CLIENT_PEM, SERVER_PEM};
+use self::revoke::RevokeArgs;
+use super::deployment::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, default_ca_lifetime, lifetime};
+use super::deployment::inventory::{CLIENTS_DIRECTORY, ClientRecord, Inventory, SUPER_PATTERN};
+use super::deployment::names::{self, ServerRequest, join};
+use super::deployment::steps::{OperatorSteps, show_expiry, use_client};
+use super::deployment::templates::{CA_PEM, CLIENT_CAS_PEM, CLIENT_CFG, CLIENT_PEM, SERVER_PEM};
 use crate::terminal::print_text;
 use crate::terminal::shell_word::quoted;
 use crate::tools::values;
