@@ -57,6 +57,24 @@ fn watch(client: &mut Client, path: &str) -> Result<(), ErrorCode> {
 }
 
 #[test]
+fn log_filters_name_the_modules_of_a_server_without_their_folders() {
+    const MEMORY_LIMIT: &str = "INFO zkd::server::node::memory_watch: memory limit";
+    const FILES_COMPLETE: &str = "INFO zkd::server::node::file_watch: the files are complete again";
+    let mut server = Server::new("");
+    server.set_variable("RUST_LOG", "error,zkd::server::node::memory_watch=info");
+    server.start();
+    wait_for_socket(&pid(&server));
+    eventually("the filter of the start applies", || server.log().contains(MEMORY_LIMIT).then_some(()));
+    assert!(!server.log().contains("database loaded"), "{}", server.log());
+
+    append(&server.config_file(), "logLevel=error,zkd::server::node::file_watch=info\n");
+    let (has_succeeded, _) = reload(&["--pid", &pid(&server)]);
+    assert!(has_succeeded);
+    fs::remove_file(server.data_dir().join("version-2/snapshot.0")).expect("the first snapshot");
+    eventually("the reloaded filter applies", || server.log().contains(FILES_COMPLETE).then_some(()));
+}
+
+#[test]
 fn limits_apply_at_once_and_other_changes_wait_for_a_restart() {
     let server = start("audit.enable=true\ntickTime=2000\n");
     let mut client = server.connect();

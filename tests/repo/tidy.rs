@@ -234,6 +234,26 @@ fn the_core_uses_no_io_clock_or_randomness() {
     complain("I/O in the core", &complaints);
 }
 
+/// The modules that have moved into a folder of `server::node`. Operators' log filters name them without it.
+#[test]
+fn moved_modules_log_with_the_targets_that_filters_name() {
+    let call = regex_lite::Regex::new(r"tracing::\w+!\(\s*(target: LOG_TARGET)?").unwrap();
+    let mut complaints = Vec::new();
+    for source in sources() {
+        let Some(path) = source.module.strip_prefix("server::node::") else { continue };
+        let Some((folder, name)) = path.split_once("::") else { continue };
+        if folder == "autopurge" || !call.is_match(source.code()) {
+            continue;
+        }
+        let definition = format!("const LOG_TARGET: &str = \"zkd::server::node::{name}\";");
+        let all_pass_it = call.captures_iter(source.code()).all(|call| call.get(1).is_some());
+        if !source.code().contains(&definition) || !all_pass_it {
+            complaints.push(format!("{}: {definition}", source.path.display()));
+        }
+    }
+    complain("modules that must pass this target to each log macro", &complaints);
+}
+
 #[test]
 fn the_core_logs_with_the_targets_that_filters_name() {
     let mut complaints = Vec::new();
