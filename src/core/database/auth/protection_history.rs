@@ -13,7 +13,7 @@ const VERSIONS_MAX: usize = 256;
 /// How many bits of a version are random.
 const RANDOM_BITS: u32 = 48;
 
-/// Every restore and recovery raises this number, and so a clone has a higher one than its original.
+/// The generation of a database in this epoch. Every restore and recovery raises it, so a clone has a higher one than its original.
 fn generation_of(epoch: Epoch) -> u64 {
     u64::from(u16::try_from(epoch / RESTORE_EPOCH_STEP).unwrap_or_default())
 }
@@ -29,12 +29,15 @@ impl ProtectionVersion {
     /// A version for a change in a database that has reached `zxid`.
     #[must_use]
     pub fn new(zxid: Zxid, random: u64) -> Self {
-        Self((generation_of(zxid.epoch()) << RANDOM_BITS) | (random % (1 << RANDOM_BITS)))
+        let generation_bits = generation_of(zxid.epoch()) << RANDOM_BITS;
+        let random_bits = random % (1 << RANDOM_BITS);
+        Self(generation_bits | random_bits)
     }
 
     /// Whether the change was made after a restore that a server in this `epoch` has had no part in.
     pub(super) fn is_of_later_restore_than(self, epoch: Epoch) -> bool {
-        self.0 >> RANDOM_BITS > generation_of(epoch)
+        let generation = self.0 >> RANDOM_BITS;
+        generation > generation_of(epoch)
     }
 
     /// Reads the list in the line that [`Self::list`] has written with this `name`.
@@ -62,8 +65,12 @@ impl ProtectionHistory {
     pub(super) fn read(text: &str, zxid: Zxid, time_ms: i64) -> Self {
         /// An odd number that spreads the bits of the time.
         const MIXER: i64 = 0x2545_f491_4f6c_dd1d;
-        let own_version = || ProtectionVersion::new(zxid, (zxid.0 ^ time_ms.wrapping_mul(MIXER)).cast_unsigned());
-        Self(ProtectionVersion::parse_list(Self::NAME, text).unwrap_or_else(|| vec![own_version()]))
+        if let Some(versions) = ProtectionVersion::parse_list(Self::NAME, text) {
+            return Self(versions);
+        }
+        // Every server must derive the same version from the same txn.
+        let hash = zxid.0 ^ time_ms.wrapping_mul(MIXER);
+        Self(vec![ProtectionVersion::new(zxid, hash.cast_unsigned())])
     }
 
     pub(super) fn current(&self) -> ProtectionVersion {
@@ -76,6 +83,7 @@ impl ProtectionHistory {
         self.contains(other.current())
     }
 
+    /// Every history contains [`ProtectionVersion::NONE`].
     pub(super) fn contains(&self, version: ProtectionVersion) -> bool {
         version == ProtectionVersion::NONE || self.0.contains(&version)
     }
@@ -129,7 +137,9 @@ mod tests {
     fn a_history_is_bounded_and_is_read_as_it_was_written() {
         let mut history = ProtectionHistory::default();
         assert_eq!(ProtectionHistory::read(&history.to_string(), Zxid(1), 1), history);
-        (1..1000).for_each(|version| history.push(ProtectionVersion(version)));
+        for version in 1..1000 {
+            history.push(ProtectionVersion(version));
+        }
         assert_eq!((history.0.len(), history.current()), (VERSIONS_MAX, ProtectionVersion(999)));
         assert_eq!(ProtectionHistory::read(&history.to_string(), Zxid(1), 1), history);
     }

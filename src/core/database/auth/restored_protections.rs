@@ -9,15 +9,23 @@ use crate::wire::ids::{Epoch, Zxid};
 pub struct FoundSettings {
     /// The settings that a server would store if it started there.
     pub settings: SavedSettings,
-    /// The zxid and time of the txn that has created their znode, if the database could be read.
-    origin: Option<(Zxid, i64)>,
+    /// The txn that created the settings znode. `None` if there is no such znode, or the database could not be read.
+    origin: Option<CreatingTxn>,
+}
+
+/// Identifies a txn across ensembles, which all count through the same zxids.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct CreatingTxn {
+    zxid: Zxid,
+    time_ms: i64,
 }
 
 impl FoundSettings {
     /// Combines a server's `copy` with its database. Either may be missing or damaged.
     #[must_use]
     pub fn new(copy: Option<SavedSettings>, tree: Option<&Tree>) -> Option<Self> {
-        let origin = tree.and_then(SettingsZnode::find).map(|znode| (znode.created, znode.created_ms));
+        let znode = tree.and_then(SettingsZnode::find);
+        let origin = znode.map(|znode| CreatingTxn { zxid: znode.created, time_ms: znode.created_ms });
         let settings = match (copy, tree.and_then(SavedSettings::in_tree)) {
             (None, stored) => stored?,
             (Some(copy), None) => copy.resolved(),
@@ -31,8 +39,15 @@ impl FoundSettings {
     /// Whether these settings were written after `other`, given that both are of one ensemble.
     #[must_use]
     pub fn is_newer_than(&self, other: &Self) -> bool {
-        let (own, other) = (&self.settings, &other.settings);
-        own.history.is_later_than(&other.history) || !other.history.is_later_than(&own.history) && own.zxid > other.zxid
+        let own = &self.settings;
+        let other = &other.settings;
+        if own.history.is_later_than(&other.history) {
+            true
+        } else if other.history.is_later_than(&own.history) {
+            false
+        } else {
+            own.zxid > other.zxid
+        }
     }
 
     /// Whether there are no protections here, and not because an operator has removed those of `other`.
@@ -42,12 +57,17 @@ impl FoundSettings {
 
     /// Whether these protections are known to have been made from `other`.
     fn continues(&self, other: &Self) -> bool {
-        let (own, others) = (&self.settings.history, &other.settings.history);
-        if own.shares_version_with(others) || own.includes(others) {
-            return own.includes(others);
+        let history = &self.settings.history;
+        if history.includes(&other.settings.history) {
+            return true;
+        }
+        if history.shares_version_with(&other.settings.history) {
+            // The other protections have a change that these lack.
+            return false;
         }
         // Releases before 0.5.0 record no history, but a znode that one txn has created is the same znode.
-        self.origin.is_some() && self.origin == other.origin && self.settings.zxid > other.settings.zxid
+        let is_same_znode = self.origin.is_some() && self.origin == other.origin;
+        is_same_znode && self.settings.zxid > other.settings.zxid
     }
 }
 
@@ -66,18 +86,19 @@ pub enum Kinship {
 /// The shared settings that a restore or a recovery has found.
 #[derive(Debug)]
 pub struct ProtectionChoice<'a> {
-    /// Those in the database that it writes.
+    /// The settings in the database that is being restored.
     pub restored: &'a FoundSettings,
-    /// The newest in the source.
+    /// The newest settings in the source. They can be newer than `restored` in a point-in-time restore.
     pub source: &'a FoundSettings,
-    /// The newest in the directories that it replaces.
+    /// The newest settings in the directories that are being replaced.
     pub target: Option<&'a FoundSettings>,
-    /// How the last two are related.
+    /// How `source` and `target` are related.
     pub kinship: Kinship,
 }
 
 impl ProtectionChoice<'_> {
-    /// A backup can go on with the empty database of rebuilt hosts.
+    /// The newest settings of the source that matter. A backup can continue with the empty database of rebuilt hosts; that it has
+    /// no protections does not mean that they were removed.
     fn newest_of_source(&self) -> &FoundSettings {
         if self.source.never_had(self.restored) { self.restored } else { self.source }
     }
@@ -88,10 +109,13 @@ impl ProtectionChoice<'_> {
         match self.kinship {
             Kinship::SameEnsemble => found.is_newer_than(target),
             Kinship::Unknown { target_epoch } => {
-                // A clone begins with the history of its original.
+                if target.never_had(found) {
+                    return true;
+                }
+                // A clone begins with the history of its original, but its later changes are not meant for the original.
                 let is_of_clone = found.settings.history.current().is_of_later_restore_than(target_epoch);
-                let is_known = target.settings.history.includes(&found.settings.history);
-                target.never_had(found) || found.continues(target) && !is_of_clone && !is_known
+                let is_known_to_target = target.settings.history.includes(&found.settings.history);
+                found.continues(target) && !is_of_clone && !is_known_to_target
             }
         }
     }
@@ -105,27 +129,34 @@ impl ProtectionChoice<'_> {
         Some(&self.target?.settings)
     }
 
-    /// The file that each restored server gets, unless the restored database needs no change.
+    /// The file `sharedSettings` for each restored server. `None` if the restored database already has the right protections.
     #[must_use]
     pub fn file(&self) -> Option<SavedSettings> {
         let newest = self.newest_of_source();
         let restored = &self.restored.settings;
-        let (chosen, kept) = if self.prefers(newest) {
-            // They overrule nothing, so that they give way to what another host has kept.
-            let SavedSettings { values, history, .. } = &newest.settings;
-            let mut kept = KeptProtections::new(values, history, &[&ProtectionHistory::default()]);
-            kept.history.overrule(restored.history.current());
-            if restored.history.includes(history) {
-                // A data directory has kept them in place of a database that was made from them.
-                kept.replaces.push(restored.history.current());
-            }
-            (&newest.settings, kept)
+        let chosen;
+        let kept;
+        if self.prefers(newest) {
+            chosen = &newest.settings;
+            kept = keep_from_source(chosen, restored);
         } else {
-            let chosen = self.staying().unwrap_or(restored);
+            chosen = self.staying().unwrap_or(restored);
             let overruled = [&restored.history, &newest.settings.history];
-            (chosen, KeptProtections::new(&chosen.values, &chosen.history, &overruled))
-        };
+            kept = KeptProtections::new(&chosen.values, &chosen.history, &overruled);
+        }
         let file = SavedSettings { zxid: chosen.zxid, time_ms: chosen.time_ms, kept: Some(kept), ..restored.clone() };
-        file.superseding().is_some().then_some(file)
+        if file.superseding().is_some() { Some(file) } else { None }
     }
+}
+
+/// Keeps the `newest` protections of the source in place of the `restored` ones.
+fn keep_from_source(newest: &SavedSettings, restored: &SavedSettings) -> KeptProtections {
+    // They replace no version of the target, so that they yield to what another host has kept.
+    let mut kept = KeptProtections::new(&newest.values, &newest.history, &[&ProtectionHistory::default()]);
+    kept.history.overrule(restored.history.current());
+    if restored.history.includes(&newest.history) {
+        // A data directory has kept them in place of a database that was made from them.
+        kept.replaces.push(restored.history.current());
+    }
+    kept
 }

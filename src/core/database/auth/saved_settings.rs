@@ -1,4 +1,8 @@
 //! The file `sharedSettings`: a server's copy of the last intact shared settings, and the protections that it has kept.
+//!
+//! *Protections* are the shared settings that restrict access ([`ProtectionKind`]). A restore must not undo them, so they are *kept*
+//! in this file. Kept protections either *supersede* those in the database, and are then written there, or *conflict* with them
+//! until an operator decides.
 
 use super::{ProtectionHistory, ProtectionVersion};
 use crate::config::{ProtectionKind, SharedSettings};
@@ -11,11 +15,12 @@ const REPLACES: &str = "replaces";
 /// Protections that a server has from before a restore, a recovery or a repair, and that the database lacks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeptProtections {
-    /// Only protections.
+    /// The protections, without any other shared setting.
     pub values: SharedSettings,
-    /// Their history.
+    /// The versions that these protections have gone through.
     pub history: ProtectionHistory,
-    /// The versions to which a restore has preferred them. Empty in a file of 0.4.0, until the server has read its database.
+    /// The versions that a restore has overruled in favour of these protections. Empty in a file of 0.4.0, until the server has
+    /// read its database.
     pub(super) replaces: Vec<ProtectionVersion>,
 }
 
@@ -30,19 +35,22 @@ impl KeptProtections {
         kept
     }
 
-    /// Whether they take the place of the stored protections. After an operator's next change they never do.
+    /// Whether these protections replace the stored ones. Once an operator has changed the stored ones, they never do.
     pub(super) fn supersedes(&self, stored: &ProtectionHistory) -> bool {
         if self.history.current() == stored.current() {
-            // The database must record what was overruled, or a host that has only that would store it.
-            return self.replaces.iter().any(|version| self.history.contains(*version) && !stored.contains(*version));
+            // The version is the same, but the database must also record which versions were overruled. Otherwise a host that
+            // has only an overruled version would store it.
+            let is_unrecorded =
+                |version: &ProtectionVersion| self.history.contains(*version) && !stored.contains(*version);
+            return self.replaces.iter().any(is_unrecorded);
         }
         self.replaces.contains(&stored.current()) || self.history.is_later_than(stored)
     }
 
     /// Whether the stored protections were made from these, and not by way of a version that these have overruled.
     fn have_led_to(&self, stored: &ProtectionHistory) -> bool {
-        let later = stored.after(self.history.current());
-        later.is_some_and(|later| !later.iter().any(|version| self.replaces.contains(version)))
+        let Some(later) = stored.after(self.history.current()) else { return false };
+        !later.iter().any(|version| self.replaces.contains(version))
     }
 }
 
@@ -53,9 +61,9 @@ pub struct SavedSettings {
     pub values: SharedSettings,
     /// The history of their protections.
     pub history: ProtectionHistory,
-    /// The txn that has written them. After a restore: the one that has written the kept protections.
+    /// The txn that wrote `values`. After a restore, it is the txn that wrote the kept protections.
     pub zxid: Zxid,
-    /// When that was, ms since 1970. It identifies the txn, and decides nothing.
+    /// The time of the txn `zxid`, in ms since 1970. It identifies the txn, and is never used to order settings.
     pub time_ms: i64,
     /// Protections that differ from those among `values`.
     pub kept: Option<KeptProtections>,
@@ -68,11 +76,16 @@ impl SavedSettings {
     /// The settings in a tree, if it has intact ones.
     #[must_use]
     pub fn in_tree(tree: &Tree) -> Option<Self> {
-        let SettingsZnode { data, history, zxid, time_ms, .. } =
-            SettingsZnode::find(tree).filter(|znode| znode.is_sealed)?;
-        let is_text = std::str::from_utf8(data).is_ok_and(|text| text.lines().all(|line| line.contains('=')));
+        let SettingsZnode { data, history, zxid, time_ms, is_sealed, .. } = SettingsZnode::find(tree)?;
+        if !is_sealed {
+            return None;
+        }
+        let text = std::str::from_utf8(data).ok()?;
+        if !text.lines().all(|line| line.contains('=')) {
+            return None;
+        }
         let history = ProtectionHistory::read(&String::from_utf8_lossy(history), zxid, time_ms);
-        is_text.then(|| Self { values: SharedSettings::parse(data), history, zxid, time_ms, kept: None })
+        Some(Self { values: SharedSettings::parse(data), history, zxid, time_ms, kept: None })
     }
 
     /// The kept protections, if they take the place of the stored ones.
@@ -104,7 +117,7 @@ impl SavedSettings {
         }
     }
 
-    /// The copy after the database has got the intact settings `stored`.
+    /// Returns the next copy: the intact settings `stored` in the database, and the kept protections if they still matter.
     pub(super) fn followed_by(self, stored: Self) -> Self {
         let Some(mut kept) = self.kept else { return stored };
         if kept.replaces.is_empty() {
@@ -116,7 +129,8 @@ impl SavedSettings {
         let is_conflict = !kept.have_led_to(&stored.history) && kept.values != stored.values.only_protections();
         // Even with equal values, a later version must be stored, or a host with an earlier one could replace them.
         let is_needed = is_conflict || kept.supersedes(&stored.history);
-        Self { kept: is_needed.then_some(kept), ..stored }
+        let kept = if is_needed { Some(kept) } else { None };
+        Self { kept, ..stored }
     }
 
     /// The content of the file: a line with the version of the format, the zxid and the time; perhaps the kept protections and a
@@ -126,23 +140,28 @@ impl SavedSettings {
     #[must_use]
     pub fn text(&self) -> String {
         let Self { values, history, zxid, time_ms, kept } = self;
-        let kept = kept.as_ref().map_or_else(String::new, |kept| {
-            let replaces = ProtectionVersion::list(REPLACES, &kept.replaces);
-            format!("{}{replaces} 0\n{} 0\n* {time_ms}\n-\n", kept.values.text(), kept.history)
-        });
+        let kept = match kept {
+            Some(kept) => {
+                let replaces = ProtectionVersion::list(REPLACES, &kept.replaces);
+                format!("{}{replaces} 0\n{} 0\n* {time_ms}\n-\n", kept.values.text(), kept.history)
+            }
+            None => String::new(),
+        };
         let text = format!("1 {zxid} {time_ms}\n{kept}{}{history} 0\n* {time_ms}\n", values.text());
         format!("{text}{:08x}\n", crc32fast::hash(text.as_bytes()))
     }
 
-    /// Returns `None` if the file is damaged.
+    /// Parses what [`Self::text`] has written. Returns `None` if the file is damaged.
     #[must_use]
     pub fn parse(file: &[u8]) -> Option<Self> {
+        // The last line has eight hexadecimal digits and a newline.
         let (text, checksum) = file.split_last_chunk::<9>()?;
         if format!("{:08x}\n", crc32fast::hash(text)).as_bytes() != checksum {
             return None;
         }
         let text = std::str::from_utf8(text).ok()?;
-        let ["1", zxid, time_ms] = *text.lines().next()?.split(' ').collect::<Vec<_>>() else { return None };
+        let header: Vec<_> = text.lines().next()?.split(' ').collect();
+        let ["1", zxid, time_ms] = header[..] else { return None };
         let zxid = zxid.parse().ok()?;
         let time_ms = time_ms.parse().ok()?;
         let section = |text: &str| Self {
@@ -157,6 +176,7 @@ impl SavedSettings {
         let mut saved = section(stored_text);
         let replaces = ProtectionVersion::parse_list(REPLACES, kept_text);
         if replaces.is_none() {
+            // 0.4.0 wrote this file, and recorded no versions.
             saved.history = ProtectionHistory::default();
             values = completed_as_by_0_4_0(values, &saved.values);
         }
@@ -166,10 +186,11 @@ impl SavedSettings {
     }
 }
 
-/// A restore with 0.4.0 has promised the restored protections that the `kept` ones lack, except for operators.
+/// Adds the `restored` protections that the `kept` ones lack, except for operators. A restore with 0.4.0 promised that they apply.
 fn completed_as_by_0_4_0(kept: SharedSettings, restored: &SharedSettings) -> SharedSettings {
     let missing = restored.filter(|key, _| kept.get(key).is_none());
     let is_plain =
         |key: &str| !matches!(ProtectionKind::of(key), Some(ProtectionKind::Operators | ProtectionKind::Rules));
-    kept.overlaid(missing.filter(|key, _| is_plain(key))).with_refusals_of(&missing).with_revocations_of(restored)
+    let completed = kept.overlaid(missing.filter(|key, _| is_plain(key)));
+    completed.with_refusals_of(&missing).with_revocations_of(restored)
 }

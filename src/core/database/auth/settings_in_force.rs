@@ -1,4 +1,14 @@
 //! Which shared settings a server applies: those in the tree, unless they are damaged or have gone back in time.
+//!
+//! A server has two sources: the settings znode in its tree, and its own copy of the last intact settings ([`SavedSettings`]).
+//! Whenever the znode changes, [`SettingsInForce::follow`] compares them:
+//!
+//! | the znode | the server applies |
+//! | --- | --- |
+//! | is intact | its settings, and updates the copy |
+//! | is intact, but older than the copy (standalone only) | its settings, with the protections of the copy |
+//! | is damaged, and there is a copy | the copy, and from the znode only what refuses more |
+//! | is damaged, and there is no copy | what can be read from the znode, without operators |
 
 use std::collections::BTreeSet;
 
@@ -8,30 +18,82 @@ use crate::database::tree::{SettingsZnode, Tree};
 use crate::metrics::{SettingsHealth, SettingsTrust};
 use crate::wire::ids::Zxid;
 
-/// The server's copy after it has found the intact settings `stored`, in a znode that the txn `created` has created.
+/// Returns the server's copy, so far `saved`, after the server has found the intact settings `stored` in its tree. `created` is
+/// the txn that created their znode, and `own` is the server's configuration.
 fn next_copy(own: &Config, mut saved: SavedSettings, stored: SavedSettings, created: Zxid) -> SavedSettings {
-    // Only files that were copied back take a standalone server back. A member also drops txns that were not committed.
+    // A standalone server goes back in time only if older files were copied in. A member also does when it drops uncommitted
+    // txns, and then it must forget their settings.
     let has_gone_back = !own.is_distributed() && stored.zxid < saved.zxid;
+    // A repair creates the znode again.
     let was_repaired = created > saved.zxid && saved.superseding().is_none();
     if has_gone_back {
         let newest = saved.resolved();
-        // As in a restore, a server that has never had protections takes those of the files.
-        if !newest.values.only_protections().is_empty() || newest.history.includes(&stored.history) {
+        let has_protections = !newest.values.only_protections().is_empty();
+        // As in a restore, a server that has never had protections takes those of the files. If the copy has none but descends
+        // from the stored ones, an operator has removed them.
+        if has_protections || newest.history.includes(&stored.history) {
             saved.kept = Some(KeptProtections::new(&newest.values, &newest.history, &[&stored.history]));
         }
     } else if was_repaired && !stored.history.includes(&saved.history) {
-        // The member that has repaired them did not know this copy. That it has set a new password is no conflict.
+        // The member that repaired the settings did not know this copy, so the two may conflict. A new password that was set
+        // with the repair is not a conflict.
         let values = saved.in_force().overlaid(stored.values.password());
         saved.kept = Some(KeptProtections::new(&values, &saved.history, &[&ProtectionHistory::default()]));
     }
     saved.followed_by(stored)
 }
 
-/// The settings in a damaged znode, and whether only its ACL seems to have been changed.
-fn salvage(SettingsZnode { data, is_sealed, .. }: SettingsZnode<'_>) -> (SharedSettings, bool) {
-    let found = SharedSettings::parse(data);
-    let is_whole = !is_sealed && !data.is_empty() && found.text().as_bytes() == data;
-    (found, is_whole)
+/// Whether a server with the configuration `own` would skip none of the protections among `values` as invalid.
+fn has_valid_protections(own: &Config, values: &SharedSettings) -> bool {
+    let protections = values.filter(|key, _| ProtectionKind::of(key).is_some());
+    let (_, skipped) = own.with_shared(&protections);
+    skipped.is_empty()
+}
+
+/// Returns `trusted` with whatever refuses more in `untrusted`, as far as the result is valid.
+fn tightened(own: &Config, trusted: SharedSettings, untrusted: &SharedSettings) -> SharedSettings {
+    let with_refusals = trusted.with_refusals_of(untrusted);
+    if has_valid_protections(own, &with_refusals) {
+        return with_refusals;
+    }
+    let with_revocations = trusted.with_revocations_of(untrusted);
+    if has_valid_protections(own, &with_revocations) {
+        return with_revocations;
+    }
+    trusted
+}
+
+/// What can be read from a damaged settings znode. Anybody may have written it.
+struct Salvage {
+    values: SharedSettings,
+    /// The ACL was changed, but the data is still exactly as zkd would write it.
+    is_only_acl_changed: bool,
+}
+
+impl Salvage {
+    fn of(znode: SettingsZnode<'_>) -> Self {
+        let values = SharedSettings::parse(znode.data);
+        let is_only_acl_changed = !znode.is_sealed && !znode.data.is_empty() && values.text().as_bytes() == znode.data;
+        Self { values, is_only_acl_changed }
+    }
+}
+
+/// Enough of the settings znode to notice that it has changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct ZnodeState {
+    /// The txn that last wrote the data.
+    zxid: Zxid,
+    /// Whether the znode has its original ACL. A change of the ACL leaves `zxid` as it is.
+    is_sealed: bool,
+}
+
+impl ZnodeState {
+    fn of(znode: Option<SettingsZnode<'_>>) -> Self {
+        match znode {
+            Some(znode) => Self { zxid: znode.zxid, is_sealed: znode.is_sealed },
+            None => Self { zxid: Zxid::ZERO, is_sealed: true },
+        }
+    }
 }
 
 /// The shared settings that a server applies.
@@ -39,12 +101,12 @@ fn salvage(SettingsZnode { data, is_sealed, .. }: SettingsZnode<'_>) -> (SharedS
 pub struct SettingsInForce {
     /// The settings.
     pub values: SharedSettings,
-    /// Where they come from.
+    /// Whether `values` come from an intact znode, from the server's copy, or from a damaged znode.
     pub trust: SettingsTrust,
-    /// What the server's file should have.
+    /// What the server's file `sharedSettings` should contain. `None` if it needs no such file.
     pub saved: Option<SavedSettings>,
-    /// The znode's zxid, and whether it was sealed, when it was last read.
-    seen: Option<(Zxid, bool)>,
+    /// The znode when it was last read. `None` makes [`Self::follow`] read it in any case.
+    seen: Option<ZnodeState>,
 }
 
 impl SettingsInForce {
@@ -54,58 +116,89 @@ impl SettingsInForce {
         Self { saved, ..Self::default() }
     }
 
-    /// The next state, if the znode has changed. `own` is the server's configuration.
+    /// Returns the state that follows from the settings znode in `tree`, or `None` if that has not changed since the last call.
+    /// `own` is the server's configuration.
     #[must_use]
     pub fn follow(&self, own: &Config, tree: &Tree) -> Option<Self> {
         let znode = SettingsZnode::find(tree);
-        let seen = Some(znode.map_or((Zxid::ZERO, true), |znode| (znode.zxid, znode.is_sealed)));
-        if seen == self.seen {
+        if self.seen == Some(ZnodeState::of(znode)) {
             return None;
         }
-        let is_usable = |values: &SharedSettings| {
-            own.with_shared(&values.filter(|key, _| ProtectionKind::of(key).is_some())).1.is_empty()
+        let intact = match znode {
+            Some(_) => SavedSettings::in_tree(tree).filter(|stored| has_valid_protections(own, &stored.values)),
+            None if self.may_lack_znode(own) => Some(SavedSettings::default()),
+            None => None,
         };
-        let may_be_absent =
-            !own.is_distributed() || self.saved.as_ref().is_none_or(|saved| saved.superseding().is_some());
-        let stored = match znode {
-            Some(_) => SavedSettings::in_tree(tree).filter(|stored| is_usable(&stored.values)),
-            None => may_be_absent.then(SavedSettings::default),
-        };
-        let Some(stored) = stored else {
-            let (values, trust) = self.despite_damage(znode.unwrap_or_default(), is_usable);
-            return Some(Self { values, trust, saved: self.saved.clone(), seen });
-        };
+        match intact {
+            Some(stored) => Some(self.follow_intact(own, znode, stored)),
+            None => Some(self.follow_damaged(own, znode)),
+        }
+    }
+
+    /// Whether a tree without the settings znode simply has no shared settings. Otherwise the absence counts as damage.
+    fn may_lack_znode(&self, own: &Config) -> bool {
+        if !own.is_distributed() {
+            // Older files were copied in, if there was a znode before. `next_copy` keeps the protections then.
+            return true;
+        }
+        match &self.saved {
+            None => true,
+            // After a restore, the kept protections have yet to be stored.
+            Some(saved) => saved.superseding().is_some(),
+        }
+    }
+
+    /// The next state if the tree has the intact settings `stored`. They are empty if there is no `znode`.
+    fn follow_intact(&self, own: &Config, znode: Option<SettingsZnode<'_>>, stored: SavedSettings) -> Self {
+        let created = znode.unwrap_or_default().created;
         let copy = match self.saved.clone() {
-            Some(saved) => next_copy(own, saved, stored, znode.unwrap_or_default().created),
+            Some(saved) => next_copy(own, saved, stored, created),
             None => stored,
         };
         let values = copy.in_force();
         let is_worth_saving = znode.is_some() || copy.kept.is_some();
-        Some(Self { values, trust: SettingsTrust::Intact, saved: is_worth_saving.then_some(copy), seen })
+        let saved = if is_worth_saving { Some(copy) } else { None };
+        Self { values, trust: SettingsTrust::Intact, saved, seen: Some(ZnodeState::of(znode)) }
     }
 
-    /// What applies while the `znode` is damaged.
-    fn despite_damage(
-        &self,
-        znode: SettingsZnode<'_>,
-        is_usable: impl Fn(&SharedSettings) -> bool,
-    ) -> (SharedSettings, SettingsTrust) {
-        let Some(saved) = &self.saved else {
-            if self.trust != SettingsTrust::Intact {
-                return (self.values.clone(), self.trust);
-            }
-            let (found, is_whole) = salvage(znode);
-            return (found.without_operators(), if is_whole { SettingsTrust::Salvaged } else { SettingsTrust::Lost });
+    /// The next state if the `znode` is damaged or missing. The server's copy stays as it is.
+    fn follow_damaged(&self, own: &Config, znode: Option<SettingsZnode<'_>>) -> Self {
+        let damaged = znode.unwrap_or_default();
+        let (values, trust) = match &self.saved {
+            Some(saved) => Self::fall_back_to_copy(own, saved, damaged),
+            None => self.salvage_without_copy(damaged),
         };
-        // The copy lacks what was changed while this server was down, or ran an earlier release.
-        let (found, is_whole) = salvage(if znode.zxid > saved.zxid { znode } else { SettingsZnode::default() });
-        let last_intact = saved.in_force();
-        let stricter = [last_intact.with_refusals_of(&found), last_intact.with_revocations_of(&found)];
-        let values = stricter.into_iter().find(is_usable).unwrap_or(last_intact);
-        match is_whole && values.has_other_operators_than(&found) {
-            true => (values.without_operators(), SettingsTrust::Salvaged),
-            false => (values, SettingsTrust::LastIntact),
+        Self { values, trust, saved: self.saved.clone(), seen: Some(ZnodeState::of(znode)) }
+    }
+
+    /// What applies if the `znode` is damaged, and the server has the copy `saved`.
+    fn fall_back_to_copy(
+        own: &Config,
+        saved: &SavedSettings,
+        znode: SettingsZnode<'_>,
+    ) -> (SharedSettings, SettingsTrust) {
+        // The copy lacks what was changed while this server was down, or ran an earlier release. So a newer znode may have
+        // revocations that must apply. An older one is ignored.
+        let newer = if znode.zxid > saved.zxid { znode } else { SettingsZnode::default() };
+        let found = Salvage::of(newer);
+        let values = tightened(own, saved.in_force(), &found.values);
+        if found.is_only_acl_changed && values.has_other_operators_than(&found.values) {
+            // The operators of the copy may have been replaced, and those of the znode may be forged.
+            (values.without_operators(), SettingsTrust::Salvaged)
+        } else {
+            (values, SettingsTrust::LastIntact)
         }
+    }
+
+    /// What applies if the `znode` is damaged, and the server has no copy.
+    fn salvage_without_copy(&self, znode: SettingsZnode<'_>) -> (SharedSettings, SettingsTrust) {
+        if self.trust != SettingsTrust::Intact {
+            // The znode was damaged before. Further writes to it change nothing until it is intact again.
+            return (self.values.clone(), self.trust);
+        }
+        let found = Salvage::of(znode);
+        let trust = if found.is_only_acl_changed { SettingsTrust::Salvaged } else { SettingsTrust::Lost };
+        (found.values.without_operators(), trust)
     }
 
     /// The settings and the history with which a write by this server begins.
@@ -116,16 +209,18 @@ impl SettingsInForce {
         (values, resolved.history)
     }
 
-    /// Whether the server has kept protections that take the place of those in the tree.
+    /// Whether the server has kept protections that supersede those in the tree, and so must be written to the znode.
     #[must_use]
     pub fn must_be_stored(&self) -> bool {
-        self.trust == SettingsTrust::Intact && self.saved.as_ref().is_some_and(|saved| saved.superseding().is_some())
+        let Some(saved) = &self.saved else { return false };
+        self.trust == SettingsTrust::Intact && saved.superseding().is_some()
     }
 
     /// The protections that the server has kept, if only an operator can decide between them and those in the tree.
     #[must_use]
     pub fn conflicting(&self) -> Option<&SharedSettings> {
-        Some(&self.saved.as_ref()?.conflicting()?.values)
+        let kept = self.saved.as_ref()?.conflicting()?;
+        Some(&kept.values)
     }
 
     /// Forgets the conflicting protections. That takes effect with the next call of [`Self::follow`].
@@ -140,7 +235,8 @@ impl SettingsInForce {
 
     /// The kinds of protection in which there is a conflict.
     fn conflicts(&self) -> BTreeSet<ProtectionKind> {
-        let (Some(saved), Some(kept)) = (&self.saved, self.conflicting()) else { return BTreeSet::new() };
+        let Some(saved) = &self.saved else { return BTreeSet::new() };
+        let Some(kept) = self.conflicting() else { return BTreeSet::new() };
         saved.values.differences(kept).filter_map(ProtectionKind::including_rates).collect()
     }
 
@@ -148,13 +244,17 @@ impl SettingsInForce {
     #[must_use]
     pub fn health(&self, own: &Config) -> SettingsHealth {
         let ignored = self.values.protections().filter(|(key, _)| !own.sharing.accepts(key));
+        let last_read = self.seen.map_or(Zxid::ZERO, |seen| seen.zxid);
+        let applied = if own.sharing.is_enabled { Some(last_read) } else { None };
+        let trust = if own.sharing.accepts(ProtectionKind::Rules.key()) {
+            self.trust
+        } else {
+            // This server ignores the shared rules, so losing them does not keep it from serving.
+            self.trust.min(SettingsTrust::LastIntact)
+        };
         SettingsHealth {
-            applied: own.sharing.is_enabled.then(|| self.seen.unwrap_or_default().0),
-            trust: if own.sharing.accepts(ProtectionKind::Rules.key()) {
-                self.trust
-            } else {
-                self.trust.min(SettingsTrust::LastIntact)
-            },
+            applied,
+            trust,
             protections: self.values.protections().map(|(_, protection)| protection).collect(),
             conflicts: if own.sharing.is_enabled { self.conflicts() } else { BTreeSet::new() },
             unenforced: ignored.map(|(_, protection)| protection).collect(),
@@ -178,16 +278,18 @@ mod tests {
     }
 
     fn tree_with(text: &str, zxid: i64) -> Tree {
-        let (mut tree, seal) = (Tree::new(TreeOptions::default()), AclBytes::encode_list(&[SettingsZnode::ACL]));
+        let mut tree = Tree::new(TreeOptions::default());
+        let seal = AclBytes::encode_list(&[SettingsZnode::ACL]);
         for (path, text) in [(SettingsZnode::PARENT, ""), (SettingsZnode::PATH, text)] {
-            let (data, acl) = (Some(text.as_bytes()), AclBytes::from_valid_bytes(&seal));
+            let data = Some(text.as_bytes());
+            let acl = AclBytes::from_valid_bytes(&seal);
             let create = CreateTxn { path: path.into(), data, acl, kind: CreateKind::Persistent, parent_cversion: 1 };
             apply(&mut tree, zxid, OpCode::CREATE, &Txn::Create(create));
         }
         tree
     }
 
-    fn opened(text: &str) -> Tree {
+    fn tree_with_open_acl(text: &str) -> Tree {
         let mut tree = tree_with(text, 5);
         let open = Txn::SetAcl(SetAclTxn { path: SettingsZnode::PATH.into(), acl: OPEN_ACL, version: 1 });
         apply(&mut tree, 6, OpCode::SET_ACL, &open);
@@ -201,12 +303,12 @@ mod tests {
     }
 
     #[test]
-    fn damaged_settings_admit_nobody() {
+    fn damaged_settings_fall_back_to_the_copy_or_have_no_operator() {
         let intact = follow(&SettingsInForce::default(), &tree_with(TEXT, 4), true);
         let restarted = SettingsInForce::new(SavedSettings::parse(intact.saved.as_ref().unwrap().text().as_bytes()));
         for (tree, without_file) in [
-            (opened(TEXT), SettingsTrust::Salvaged),
-            (opened(""), SettingsTrust::Lost),
+            (tree_with_open_acl(TEXT), SettingsTrust::Salvaged),
+            (tree_with_open_acl(""), SettingsTrust::Lost),
             (tree_with("text", 5), SettingsTrust::Lost),
             (tree_with("appRule.a=text\n", 5), SettingsTrust::Lost),
             (Tree::new(TreeOptions::default()), SettingsTrust::Intact),
@@ -229,7 +331,7 @@ mod tests {
         let revoked = "revokedClient.a=2026-01-01T00:00:00Z for x509:CN=a\n";
         let applied = |copy_zxid, text: &str| {
             let copy = SettingsInForce::new(SavedSettings::in_tree(&tree_with(TEXT, copy_zxid)));
-            follow(&copy, &opened(text), true).values.text()
+            follow(&copy, &tree_with_open_acl(text), true).values.text()
         };
         assert_eq!(applied(4, &format!("{revoked}superUser=ann\n")), TEXT.replace("super", &format!("{revoked}super")));
         assert_eq!(applied(4, &(revoked.replace("for", "of") + "superUser=ann\n")), TEXT);
@@ -240,9 +342,9 @@ mod tests {
     fn an_outdated_copy_readmits_no_application_and_no_operator() {
         let copy = SettingsInForce::new(SavedSettings::in_tree(&tree_with(TEXT, 4)));
         let removed = TEXT.replace("enforce", "removed");
-        let after = follow(&copy, &opened(&removed), true);
+        let after = follow(&copy, &tree_with_open_acl(&removed), true);
         assert_eq!((after.trust, after.values.text()), (SettingsTrust::LastIntact, removed));
-        let after = follow(&copy, &opened("superUser=eve\n"), true);
+        let after = follow(&copy, &tree_with_open_acl("superUser=eve\n"), true);
         assert_eq!((after.trust, after.values.text()), (SettingsTrust::Salvaged, TEXT.replace("superUser=ann\n", "")));
     }
 
@@ -251,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_restore_with_0_4_0_has_kept_is_stored_unless_an_operator_was_faster() {
+    fn protections_kept_by_0_4_0_are_stored_unless_an_operator_has_changed_them_since() {
         let restored = "enforceQuota=true\nsuperUser.1=bob\n";
         let file = with_checksum(&format!("1 0x6 6\n{TEXT}superUser 6\n* 0\n-\n{restored}* 0\n"));
         let start = SettingsInForce::new(SavedSettings::parse(file.as_bytes()));
@@ -264,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standalone_server_that_goes_back_keeps_its_protections() {
+    fn a_standalone_server_keeps_its_protections_when_older_files_are_copied_in() {
         let newer = follow(&SettingsInForce::default(), &tree_with(TEXT, 8), false);
         for tree in [tree_with("superUser=bob\n", 4), Tree::new(TreeOptions::default())] {
             let restored = follow(&newer, &tree, false);
