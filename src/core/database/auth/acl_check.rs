@@ -1,6 +1,6 @@
 //! Checks whether an ACL allows a request.
 
-use super::{AuthConfig, DIGEST, IP, Identity, KEY, SASL, SUPER, X509};
+use super::{AuthConfig, DIGEST, IP, Identity, KEY, SASL, SUPER, X509, digest};
 use crate::wire::proto::{Acl, AclBytes, IndexedAcl, Network, Perms, StoredAcl};
 
 impl AuthConfig {
@@ -15,10 +15,12 @@ impl AuthConfig {
             return true;
         }
         // No client can create an empty ACL. Apache allows everything if it finds one.
-        acl.is_empty()
-            || acl.iter().any(|(_, entry)| {
-                entry.perms.intersects(perms) && identities.iter().any(|identity| self.matches(&entry, identity))
-            })
+        if acl.is_empty() {
+            return true;
+        }
+        acl.iter().any(|(_, entry)| {
+            entry.perms.intersects(perms) && identities.iter().any(|identity| self.matches(&entry, identity))
+        })
     }
 
     /// Like [`AuthConfig::allows`], for an ACL of the database. A long one has an index, so its entries are not searched one
@@ -48,23 +50,29 @@ impl AuthConfig {
     /// Whether this is the superuser, or is in `admin.operators`.
     #[must_use]
     pub fn is_operator(&self, identity: &Identity) -> bool {
-        let is_named = |Identity { scheme, id }: &Identity| {
-            self.matches(
-                &Acl { perms: Perms::ALL, scheme: Some(scheme.as_ref().into()), id: Some(id.as_ref().into()) },
-                identity,
-            )
-        };
-        &*identity.scheme == SUPER || self.operators.iter().any(is_named)
+        if &*identity.scheme == SUPER {
+            return true;
+        }
+        // An operator is matched like an ACL entry, so `ip` operators can be networks.
+        self.operators.iter().any(|Identity { scheme, id }| {
+            let entry = Acl { perms: Perms::ALL, scheme: Some(scheme.as_ref().into()), id: Some(id.as_ref().into()) };
+            self.matches(&entry, identity)
+        })
     }
 
     /// Whether a digest login has the name of the superuser or of an operator, and another password.
     #[must_use]
     pub fn is_wrong_password(&self, identity: &Identity) -> bool {
-        let operators = self.operators.iter().filter(|one| &*one.scheme == DIGEST).map(|one| &one.id);
-        let mut known = operators.chain(&self.super_digest);
-        &*identity.scheme == DIGEST
-            && known.clone().all(|id| *id != identity.id)
-            && known.any(|id| id.split(':').next() == Some(self.user(identity)))
+        if &*identity.scheme != DIGEST {
+            return false;
+        }
+        let operators = self.operators.iter().filter(|operator| &*operator.scheme == DIGEST);
+        let mut known_ids = operators.map(|operator| &operator.id).chain(&self.super_digest);
+        if known_ids.clone().any(|id| *id == identity.id) {
+            return false;
+        }
+        let user = self.user(identity);
+        known_ids.any(|id| digest::user_of(id) == user)
     }
 
     /// The permissions that an indexed ACL grants to one identity, by the rules of [`AuthConfig::matches`].
@@ -82,7 +90,8 @@ impl AuthConfig {
 
     /// Whether an ACL entry is for this identity.
     fn matches(&self, entry: &Acl<'_>, identity: &Identity) -> bool {
-        let (Some(scheme), Some(id)) = (entry.scheme.as_deref(), entry.id.as_deref()) else { return false };
+        let Some(scheme) = entry.scheme.as_deref() else { return false };
+        let Some(id) = entry.id.as_deref() else { return false };
         if scheme != &*identity.scheme {
             return false;
         }

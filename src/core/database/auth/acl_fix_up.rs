@@ -39,7 +39,7 @@ impl AuthConfig {
         self.expand(acl, identities).map_err(ErrorCode::from)
     }
 
-    /// The same as [`AuthConfig::fix_up`], with the reason for a refusal.
+    /// Returns the ACL to store, as [`AuthConfig::fix_up`] does, but tells why it refuses one.
     pub(crate) fn expand<'a>(&self, acl: AclBytes<'a>, identities: &[Identity]) -> Result<Cow<'a, [u8]>, AclRefusal> {
         if acl == OPEN_ACL {
             return Ok(Cow::Borrowed(acl.as_bytes()));
@@ -59,20 +59,25 @@ impl AuthConfig {
                 (Some(WORLD), Some("anyone")) => fixed.push(entry.clone()),
                 // Any id is valid, and null as well.
                 (Some(KEY), _) if self.key_provider => fixed.push(entry.clone()),
+                // Only an operator's action may create the ACL that seals the shared settings.
                 _ if *entry == SettingsZnode::ACL && is_operator_action(identities) => fixed.push(entry.clone()),
                 (Some(AUTH), _) => {
                     let before = fixed.len();
-                    fixed.extend(identities.iter().filter(|i| self.authenticates(i)).map(|identity| Acl {
-                        perms: entry.perms,
-                        scheme: Some(Cow::Owned(identity.scheme.to_string())),
-                        id: Some(Cow::Owned(identity.id.to_string())),
-                    }));
-                    authenticated_bytes +=
-                        fixed[before..].iter().filter_map(|acl| acl.id.as_deref()).map(str::len).sum::<usize>();
+                    for identity in identities {
+                        if self.authenticates(identity) {
+                            authenticated_bytes += identity.id.len();
+                            fixed.push(Acl {
+                                perms: entry.perms,
+                                scheme: Some(Cow::Owned(identity.scheme.to_string())),
+                                id: Some(Cow::Owned(identity.id.to_string())),
+                            });
+                        }
+                    }
                     if authenticated_bytes > AUTHENTICATED_BYTES_MAX {
                         return Err(AclRefusal::TooLong(authenticated_bytes));
                     }
                     if fixed.len() == before {
+                        // The client has not authenticated.
                         return Err(AclRefusal::Invalid(ErrorCode::INVALID_ACL));
                     }
                 }
@@ -108,17 +113,23 @@ impl AuthConfig {
 /// The entries without duplicates. Apache compares each entry with the earlier ones: first the permissions, then the
 /// scheme, then the id. It fails if it reaches a null in that comparison, and so does this function.
 fn distinct<'e, 'a>(sent: &'e [Acl<'a>]) -> Result<Vec<&'e Acl<'a>>, ErrorCode> {
-    let (mut perms, mut schemes, mut all) = (HashSet::new(), HashSet::new(), HashSet::new());
+    let mut seen_perms = HashSet::new();
+    let mut seen_schemes = HashSet::new();
+    let mut seen_entries = HashSet::new();
     let mut kept: Vec<&Acl<'a>> = Vec::with_capacity(sent.len());
     for entry in sent {
-        let (entry_perms, scheme, id) = (entry.perms.0, entry.scheme.as_deref(), entry.id.as_deref());
-        let fails_at_scheme = scheme.is_none() && perms.contains(&entry_perms);
-        if fails_at_scheme || id.is_none() && schemes.contains(&(entry_perms, scheme)) {
+        let perms = entry.perms.0;
+        let scheme = entry.scheme.as_deref();
+        let id = entry.id.as_deref();
+        let compares_null_scheme = scheme.is_none() && seen_perms.contains(&perms);
+        let compares_null_id = id.is_none() && seen_schemes.contains(&(perms, scheme));
+        if compares_null_scheme || compares_null_id {
             return Err(ErrorCode::MARSHALLING);
         }
-        if all.insert((entry_perms, scheme, id)) {
-            perms.insert(entry_perms);
-            schemes.insert((entry_perms, scheme));
+        let is_new = seen_entries.insert((perms, scheme, id));
+        if is_new {
+            seen_perms.insert(perms);
+            seen_schemes.insert((perms, scheme));
             kept.push(entry);
         }
     }

@@ -23,8 +23,13 @@ pub(super) fn identity(algorithm: DigestAlgorithm, credentials: &[u8]) -> String
         DigestAlgorithm::Sha3To512 => hash::<sha3::Sha3_512>(&text),
         DigestAlgorithm::Md5 => hash::<md5::Md5>(&text),
     };
-    let user = text.split(':').next().unwrap_or_default();
+    let user = user_of(&text);
     format!("{user}:{hash}")
+}
+
+/// The user name in an id or in credentials: everything before the first colon.
+pub(super) fn user_of(text: &str) -> &str {
+    text.split(':').next().unwrap_or_default()
 }
 
 fn hash<H: Digest>(text: &str) -> String {

@@ -26,11 +26,15 @@ impl EnsembleNames {
         if auth.scheme.as_deref() != Some(SCHEME) {
             return None;
         }
-        Some(match (&self.0, auth.auth) {
-            (None, _) | (_, None | Some(b"")) => IntendedEnsemble::Any,
-            (Some(names), Some(name)) if names.iter().any(|known| known.as_bytes() == name) => IntendedEnsemble::This,
-            (Some(_), Some(_)) => IntendedEnsemble::Another,
-        })
+        let Some(own_names) = &self.0 else { return Some(IntendedEnsemble::Any) };
+        let name = auth.auth.unwrap_or_default();
+        if name.is_empty() {
+            Some(IntendedEnsemble::Any)
+        } else if own_names.iter().any(|own| own.as_bytes() == name) {
+            Some(IntendedEnsemble::This)
+        } else {
+            Some(IntendedEnsemble::Another)
+        }
     }
 }
 

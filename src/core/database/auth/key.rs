@@ -5,13 +5,12 @@ use crate::database::tree::Tree;
 
 const ZNODE: &str = "/key";
 
-/// Whether a client that sends `shown` gets the identity of this scheme.
-pub(super) fn accepts(tree: &Tree, shown: &[u8]) -> bool {
-    let key = tree.find(ZNODE).and_then(|znode| znode.data());
-    key.is_none_or(|key| match (number(key), number(shown)) {
-        (Some(key), Some(shown)) => key == 0 || shown.wrapping_rem(key) == 0,
-        _ => false,
-    })
+/// Whether a client that sends `sent` gets the identity of this scheme.
+pub(super) fn accepts(tree: &Tree, sent: &[u8]) -> bool {
+    let Some(key) = tree.find(ZNODE).and_then(|znode| znode.data()) else { return true };
+    let Some(key) = number(key) else { return false };
+    let Some(sent) = number(sent) else { return false };
+    key == 0 || sent.wrapping_rem(key) == 0
 }
 
 fn number(text: &[u8]) -> Option<i32> {
@@ -47,8 +46,8 @@ mod tests {
             (b"5", b"", false),
             (b"x", b"15", false),
         ];
-        for (key, shown, expected) in cases {
-            assert_eq!(accepts(&tree(Some(key)), shown), expected, "{key:?} {shown:?}");
+        for (key, sent, expected) in cases {
+            assert_eq!(accepts(&tree(Some(key)), sent), expected, "{key:?} {sent:?}");
         }
         assert!(accepts(&tree(None), b"x") && accepts(&Tree::new(TreeOptions::default()), b"x"));
     }

@@ -69,7 +69,7 @@ pub struct AuthConfig {
     pub x509_super: Option<Box<str>>,
     /// `admin.operators`.
     pub operators: Vec<Identity>,
-    /// What keeps applications apart.
+    /// The rules that confine applications to their subtrees, and the other settings for applications.
     pub confinement: Confinement,
     /// Users and settings of SASL.
     pub sasl: ClientLoginConfig,
@@ -103,7 +103,7 @@ impl Default for AuthConfig {
 }
 
 impl AuthConfig {
-    /// As [`digest_id`], with this server's algorithm.
+    /// The ACL id for `digest` credentials (`user:password`), computed with this server's algorithm.
     #[must_use]
     pub fn digest_id(&self, credentials: &[u8]) -> String {
         digest::identity(self.digest_algorithm, credentials)
@@ -114,7 +114,7 @@ impl AuthConfig {
     pub fn user<'i>(&self, identity: &'i Identity) -> &'i str {
         match &*identity.scheme {
             IP => &identity.id,
-            DIGEST if self.digest_enabled => identity.id.split(':').next().unwrap_or_default(),
+            DIGEST if self.digest_enabled => digest::user_of(&identity.id),
             X509 if self.x509_enabled => &identity.id,
             SASL if self.sasl.provider => &identity.id,
             _ => "",
@@ -150,7 +150,8 @@ impl AuthConfig {
             }
             // The TLS handshake has proven this identity. The contents of the packet are ignored.
             X509 if self.x509_enabled => {
-                known.iter().find(|one| &*one.scheme == X509).map(|one| self.certificate_identities(&one.id))
+                let certificate = known.iter().find(|identity| &*identity.scheme == X509)?;
+                Some(self.certificate_identities(&certificate.id))
             }
             _ => None,
         }
@@ -159,23 +160,32 @@ impl AuthConfig {
     /// Like [`AuthConfig::authenticate`], for a packet of the scheme [`KEY`], which is checked with a znode of `tree`.
     #[must_use]
     pub fn authenticate_by_key(&self, auth: &Auth<'_>, tree: &Tree) -> Option<Vec<Identity>> {
-        let is_accepted = self.key_provider && key::accepts(tree, auth.auth?);
-        is_accepted.then(|| vec![Identity::new(KEY, "")])
+        if self.key_provider && key::accepts(tree, auth.auth?) { Some(vec![Identity::new(KEY, "")]) } else { None }
     }
 
     /// The identities of a client that has presented a certificate with this id (AC-10).
     #[must_use]
     pub fn certificate_identities(&self, id: &str) -> Vec<Identity> {
-        let is_host = self.x509_identity == ClientIdentity::Dns && self.x509_identity.is_alternative_name(id);
-        let is_super =
-            self.x509_super.as_deref().is_some_and(|name| name == id || is_host && name.eq_ignore_ascii_case(id));
-        let pattern = self.confinement.config.super_pattern.as_ref();
-        let name = pattern.and_then(|(before, after)| id.strip_prefix(before)?.strip_suffix(after));
+        if self.is_super_certificate(id) || self.matches_super_pattern(id) {
+            vec![Identity::new(SUPER, ""), Identity::x509(id)]
+        } else {
+            vec![Identity::x509(id)]
+        }
+    }
+
+    /// Whether `X509AuthenticationProvider.superUser` names this id. Host names are compared without regard to case.
+    fn is_super_certificate(&self, id: &str) -> bool {
+        let Some(super_id) = self.x509_super.as_deref() else { return false };
+        let is_host_name = self.x509_identity == ClientIdentity::Dns && self.x509_identity.is_alternative_name(id);
+        if is_host_name { super_id.eq_ignore_ascii_case(id) } else { super_id == id }
+    }
+
+    /// Whether this id matches `X509AuthenticationProvider.superUserPattern`.
+    fn matches_super_pattern(&self, id: &str) -> bool {
+        let Some((prefix, suffix)) = &self.confinement.config.super_pattern else { return false };
+        let Some(name) = id.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix)) else { return false };
         // Other characters could escape the pattern's comma, or add attributes.
-        let is_named =
-            name.is_some_and(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte)));
-        let super_user = (is_super || is_named).then(|| Identity::new(SUPER, ""));
-        super_user.into_iter().chain([Identity::x509(id)]).collect()
+        name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte))
     }
 
     /// Which ensemble the client wants to talk to, if the auth packet has the scheme `ensemble`.
@@ -186,8 +196,8 @@ impl AuthConfig {
 
     /// Answers a SASL token of a client (CL-17).
     #[must_use]
-    pub fn answer_sasl(&self, exchange: &mut LoginExchange, token: &[u8], moment: LoginContext) -> SaslResponse {
-        match self.sasl.answer(exchange, token, moment) {
+    pub fn answer_sasl(&self, exchange: &mut LoginExchange, token: &[u8], context: LoginContext) -> SaslResponse {
+        match self.sasl.answer(exchange, token, context) {
             Ok((token, identities)) => SaslResponse { token, identities, error: ErrorCode::OK, failure: None },
             Err(failure) => {
                 let error = if self.enforced_schemes.iter().any(|scheme| &**scheme == SASL) {

@@ -5,7 +5,8 @@ use super::{AuthConfig, DIGEST, Identity, PathAccess, SUPER};
 use crate::database::tree::{SettingsZnode, Tree};
 use crate::wire::path::covers;
 
-/// Whether these are the identities of such a session. They reach the leader with each request, also through a follower with 0.3.0.
+/// Whether these are the identities of an operator's action. A digest id without a hash marks them. Identities reach the leader
+/// with each request, even through a follower that runs 0.3.0.
 #[must_use]
 pub fn is_operator_action(identities: &[Identity]) -> bool {
     identities.iter().any(|identity| &*identity.scheme == DIGEST && identity.id.ends_with(':'))
@@ -24,9 +25,12 @@ impl AuthConfig {
     /// These settings without any operator: those of the configuration may have been replaced long ago.
     #[must_use]
     pub fn without_operators(mut self) -> Self {
-        // Without any superuser, every caller on the server's host would be an operator.
-        (self.super_digest, self.x509_super) = (Some("".into()), None);
-        (self.operators, self.sasl.super_users, self.confinement.config.super_pattern) = Default::default();
+        // Without any superuser, every caller on the server's host would be an operator. No login has the empty id.
+        self.super_digest = Some("".into());
+        self.x509_super = None;
+        self.operators = Vec::new();
+        self.sasl.super_users = Vec::new();
+        self.confinement.config.super_pattern = None;
         self
     }
 }
@@ -34,7 +38,12 @@ impl AuthConfig {
 /// Whether a write would change the shared settings, or make an application's znode look like damaged ones.
 #[inline]
 pub(crate) fn touches_settings(tree: &Tree, is_sharing: bool, path: &str, access: PathAccess) -> bool {
-    access > PathAccess::Read
-        && covers(SettingsZnode::PARENT, path)
-        && (is_sharing && access == PathAccess::SetAcl || SettingsZnode::find(tree).is_some())
+    if !access.is_write() || !covers(SettingsZnode::PARENT, path) {
+        return false;
+    }
+    // An application's znode at this path would look like damaged settings once its ACL has been changed.
+    if is_sharing && access == PathAccess::SetAcl {
+        return true;
+    }
+    SettingsZnode::find(tree).is_some()
 }

@@ -109,7 +109,8 @@ fn an_index_gives_the_same_permissions_as_the_entries() {
     const IDS: [&str; 9] = ["a:h", "b:h", "any", "super", "anyone", "10.0.0.1", "10.1.2.3/8", "::/0", "::1"];
     let sasl = ClientLoginConfig { provider: true, any_user_id: Some("any".into()), ..ClientLoginConfig::default() };
     let config = AuthConfig { x509_enabled: true, sasl, key_provider: true, ..AuthConfig::default() };
-    let (mut random, mut allowed) = (fastrand::Rng::with_seed(1), 0);
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut allowed = 0;
     for round in 0..5000 {
         let mut draw = || (SCHEMES[random.usize(..SCHEMES.len())], IDS[random.usize(..IDS.len())], random.i32(0..32));
         let entries: Vec<_> =

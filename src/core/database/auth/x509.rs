@@ -33,14 +33,20 @@ const SPECIAL: &str = ",+<>;\"";
 
 /// Whether an ACL may contain this id: Java's `X500Principal` must accept it.
 pub(super) fn is_valid(id: &str) -> bool {
-    id.is_empty()
-        || pieces(id, [',', ';']).iter().all(|name| pieces(name, ['+', '+']).iter().all(|piece| is_attribute(piece)))
+    if id.is_empty() {
+        return true;
+    }
+    // A distinguished name is a list of relative names, and each of those is a list of attributes.
+    let is_relative_name = |name: &str| split_unquoted(name, &['+']).into_iter().all(is_attribute);
+    split_unquoted(id, &[',', ';']).into_iter().all(is_relative_name)
 }
 
 /// Splits at separators that are neither quoted nor escaped.
-fn pieces(text: &str, separators: [char; 2]) -> Vec<&str> {
-    let (mut pieces, mut from) = (Vec::new(), 0);
-    let (mut quoted, mut escaped) = (false, false);
+fn split_unquoted<'a>(text: &'a str, separators: &[char]) -> Vec<&'a str> {
+    let mut parts = Vec::new();
+    let mut from = 0;
+    let mut quoted = false;
+    let mut escaped = false;
     for (at, letter) in text.char_indices() {
         if escaped {
             escaped = false;
@@ -50,18 +56,19 @@ fn pieces(text: &str, separators: [char; 2]) -> Vec<&str> {
             '\\' => escaped = true,
             '"' => quoted = !quoted,
             _ if !quoted && separators.contains(&letter) => {
-                pieces.push(&text[from..at]);
+                parts.push(&text[from..at]);
                 from = at + letter.len_utf8();
             }
             _ => {}
         }
     }
-    pieces.push(&text[from..]);
-    pieces
+    parts.push(&text[from..]);
+    parts
 }
 
 fn is_attribute(text: &str) -> bool {
-    text.split_once('=').is_some_and(|(keyword, value)| is_keyword(keyword.trim()) && is_value(value.trim_start()))
+    let Some((keyword, value)) = text.split_once('=') else { return false };
+    is_keyword(keyword.trim()) && is_value(value.trim_start())
 }
 
 fn is_keyword(text: &str) -> bool {
@@ -74,8 +81,14 @@ fn is_oid(text: &str) -> bool {
     let is_number = |arc: &str| !arc.is_empty() && arc.bytes().all(|digit| digit.is_ascii_digit());
     let arcs: Vec<_> = text.split('.').collect();
     let [first, second, ..] = arcs[..] else { return false };
-    let below_40 = second.parse::<u8>().is_ok_and(|second| second < 40);
-    arcs.iter().all(|arc| is_number(arc)) && (first == "2" || ["0", "1"].contains(&first) && below_40)
+    if !arcs.iter().all(|arc| is_number(arc)) {
+        return false;
+    }
+    match first {
+        "0" | "1" => second.parse::<u8>().is_ok_and(|second| second < 40),
+        "2" => true,
+        _ => false,
+    }
 }
 
 fn is_value(text: &str) -> bool {
@@ -85,15 +98,17 @@ fn is_value(text: &str) -> bool {
     }
     match text.strip_prefix('"') {
         Some(quoted) => {
-            unescaped(quoted, "\"").is_some_and(|rest| rest.strip_prefix('"').is_some_and(|end| end.trim().is_empty()))
+            let Some(rest) = skip_to_special(quoted, "\"") else { return false };
+            let Some(after_quote) = rest.strip_prefix('"') else { return false };
+            after_quote.trim().is_empty()
         }
-        None => unescaped(text, SPECIAL).is_some_and(str::is_empty),
+        None => skip_to_special(text, SPECIAL).is_some_and(str::is_empty),
     }
 }
 
 /// The rest of `text`, from the first unescaped character of `special`. `None` if a backslash is not followed by a valid
 /// escape.
-fn unescaped<'a>(text: &'a str, special: &str) -> Option<&'a str> {
+fn skip_to_special<'a>(text: &'a str, special: &str) -> Option<&'a str> {
     let mut left = text;
     while let Some(letter) = left.chars().next() {
         if special.contains(letter) {
@@ -106,7 +121,8 @@ fn unescaped<'a>(text: &'a str, special: &str) -> Option<&'a str> {
             if !is_hex && !ESCAPABLE.contains(escaped) {
                 return None;
             }
-            left = &left[if is_hex { 2 } else { escaped.len_utf8() }..];
+            let escape_length = if is_hex { 2 } else { escaped.len_utf8() };
+            left = &left[escape_length..];
         }
     }
     Some(left)

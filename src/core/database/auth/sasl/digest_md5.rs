@@ -39,7 +39,7 @@ const NONCE_BYTES: usize = 30;
 pub struct SaslService {
     /// The protocol part of `digest-uri`.
     pub protocol: &'static str,
-    /// The same name for all servers. It is also the realm.
+    /// The host part of `digest-uri`, and also the realm. All servers have the same one.
     pub name: &'static str,
 }
 
@@ -224,7 +224,8 @@ pub fn respond_to_challenge(
     if directives.one("qop")?.is_some_and(|qop| !offers(qop)) {
         return Err(SaslError::Wrong("qop"));
     }
-    let (user, uri) = (credentials.user.as_str(), service.uri());
+    let user = credentials.user.as_str();
+    let uri = service.uri();
     let input = DigestInput {
         user,
         realm: service.name,
@@ -279,9 +280,11 @@ impl DigestInput<'_> {
     fn key(&self, password: &str) -> Zeroizing<String> {
         let password = Zeroizing::new(latin_1(password));
         let user = Zeroizing::new(hash(&[&latin_1(self.user), b":", &latin_1(self.realm), b":", &password]));
-        let authzid = self.authzid.map_or(&[][..], |_| b":");
-        let parts = [&user[..], b":", self.nonce, b":", self.cnonce, authzid, self.authzid.unwrap_or_default()];
-        Zeroizing::new(hex::encode(hash(&parts)))
+        let a1_hash = match self.authzid {
+            Some(authzid) => hash(&[&user[..], b":", self.nonce, b":", self.cnonce, b":", authzid]),
+            None => hash(&[&user[..], b":", self.nonce, b":", self.cnonce]),
+        };
+        Zeroizing::new(hex::encode(a1_hash))
     }
 
     /// The `response-value` of the RFC. `method` is empty in the server's proof.

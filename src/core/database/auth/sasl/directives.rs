@@ -47,10 +47,11 @@ impl<'a> Directives<'a> {
     /// [`SaslError::Twice`].
     pub(super) fn one(&self, name: &'static str) -> Result<Option<&[u8]>, SaslError> {
         let mut named = self.0.iter().filter(|(known, _)| known.eq_ignore_ascii_case(name.as_bytes()));
-        match (named.next(), named.next()) {
-            (found, None) => Ok(found.map(|(_, value)| &**value)),
-            (_, Some(_)) => Err(SaslError::Twice(name)),
+        let first = named.next();
+        if named.next().is_some() {
+            return Err(SaslError::Twice(name));
         }
+        Ok(first.map(|(_, value)| &**value))
     }
 
     /// The value of the directive `name`, which must be there.

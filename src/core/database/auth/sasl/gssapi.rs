@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_with_a_proof_chooses_no_layer() {
+    fn after_mutual_authentication_a_client_must_choose_authentication_only() {
         let (service, acceptor) = service();
         // What the client chooses, and what the server says to that.
         for (seed, choice, expected) in [

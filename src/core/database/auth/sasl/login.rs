@@ -29,7 +29,7 @@ pub enum SaslMechanism {
 /// The time of a token's arrival, and the login that it belongs to.
 #[derive(Clone, Copy, Debug)]
 pub struct LoginContext {
-    /// Milliseconds since the Unix epoch.
+    /// When the token arrived. Kerberos tickets are checked against this time.
     pub wall: WallTime,
     /// The number of the login. No other login with the same [`SaslLogins`] has it.
     pub number: u64,

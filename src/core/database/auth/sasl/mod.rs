@@ -68,7 +68,7 @@ pub struct ClientLoginConfig {
     pub provider: bool,
     /// `zookeeper.superUser`, `zookeeper.superUser.N`: users that are also the super user.
     pub super_users: Vec<Box<str>>,
-    /// `zookeeper.letAnySaslUserDoX`: an ACL entry with this id is forevery SASL user.
+    /// `zookeeper.letAnySaslUserDoX`: an ACL entry with this id is for every SASL user.
     pub any_user_id: Option<Box<str>>,
     /// `zookeeper.allowSaslFailedClients`: a client whose login has failed stays connected, without an identity.
     pub allow_failed: bool,
@@ -83,10 +83,10 @@ impl ClientLoginConfig {
         &self,
         exchange: &mut LoginExchange,
         token: &[u8],
-        moment: LoginContext,
+        context: LoginContext,
     ) -> Result<(Option<Vec<u8>>, Vec<Identity>), SaslError> {
         let Some(logins) = &self.logins else { return Ok((None, Vec::new())) };
-        match logins.step(exchange, SaslService::CLIENTS, token, moment)? {
+        match logins.step(exchange, SaslService::CLIENTS, token, context)? {
             LoginStep::Challenge(challenge) => Ok((Some(challenge), Vec::new())),
             // `acts_as` is ignored: the client is who it has proven to be.
             LoginStep::Done { user, token, .. } => {
@@ -99,7 +99,7 @@ impl ClientLoginConfig {
     fn identities(&self, user: &str) -> Vec<Identity> {
         let is_super = !user.is_empty() && self.super_users.iter().any(|one| &**one == user);
         let identity = Identity::new(super::SASL, user);
-        std::iter::once(identity).chain(is_super.then(|| Identity::new(super::SUPER, ""))).collect()
+        if is_super { vec![identity, Identity::new(super::SUPER, "")] } else { vec![identity] }
     }
 
     /// Whether an ACL entry with the id `entry` is for the user `id`.
@@ -109,11 +109,16 @@ impl ClientLoginConfig {
 
     /// The permissions that an indexed ACL grants to the user `id`.
     pub(super) fn permissions_of(&self, acl: IndexedAcl<'_>, id: &str) -> Perms {
-        let any_user = self.any_user_id.as_deref().map_or(Perms(0), |any| acl.perms_of(super::SASL, any));
-        match id {
-            _ if !self.provider => Perms(0),
-            SUPER_ID => acl.perms_of_sasl(),
-            id => acl.perms_of(super::SASL, id) | any_user,
+        if !self.provider {
+            return Perms(0);
+        }
+        if id == SUPER_ID {
+            return acl.perms_of_sasl();
+        }
+        let own = acl.perms_of(super::SASL, id);
+        match &self.any_user_id {
+            Some(any_user) => own | acl.perms_of(super::SASL, any_user),
+            None => own,
         }
     }
 }
@@ -123,7 +128,8 @@ const SUPER_ID: &str = "super";
 
 /// Whether an ACL may contain this id: any text without a realm, `name@realm`, or `name/host@realm`.
 pub(super) fn is_valid(id: &str) -> bool {
-    id.split_once('@').is_none_or(|(name, realm)| !realm.contains(['/', '@']) && name.matches('/').count() <= 1)
+    let Some((name, realm)) = id.split_once('@') else { return true };
+    !realm.contains(['/', '@']) && name.matches('/').count() <= 1
 }
 
 #[cfg(test)]
@@ -148,14 +154,15 @@ mod tests {
     /// Logs in with this password. Returns the error, the identities, and whether the client accepts the server's last token.
     fn login(config: &AuthConfig, user: &str, password: &str) -> (ErrorCode, Vec<Identity>, bool) {
         let credentials = SaslCredentials { user: user.to_owned(), password: Secret(password.to_owned()) };
-        let (mut exchange, moment) = (LoginExchange::default(), LoginContext { wall: WallTime::UNIX_EPOCH, number: 7 });
-        let first = config.answer_sasl(&mut exchange, b"", moment);
+        let mut exchange = LoginExchange::default();
+        let context = LoginContext { wall: WallTime::UNIX_EPOCH, number: 7 };
+        let first = config.answer_sasl(&mut exchange, b"", context);
         assert_eq!((first.error, first.identities), (ErrorCode::OK, Vec::new()));
         let cnonce = NonceGenerator::new([6; 32]).nonce(1);
         let (response, expected) =
             respond_to_challenge(SaslService::CLIENTS, &credentials, &first.token.unwrap(), &cnonce)
                 .expect("a challenge");
-        let answer = config.answer_sasl(&mut exchange, &response, moment);
+        let answer = config.answer_sasl(&mut exchange, &response, context);
         assert_eq!(answer.failure.is_some(), answer.token.is_none());
         (answer.error, answer.identities, answer.token.is_some_and(|token| expected.accept(&token).is_ok()))
     }
@@ -184,9 +191,10 @@ mod tests {
         assert_eq!(login(&open, "bob", "secret2"), nobody(ErrorCode::OK));
         let required = AuthConfig { enforced_schemes: vec!["digest".into(), "sasl".into()], ..open };
         assert_eq!(login(&required, "bob", "secret2"), nobody(ErrorCode::SESSION_CLOSED_REQUIRE_AUTH));
-        let (mut exchange, moment) = (LoginExchange::default(), LoginContext { wall: WallTime::UNIX_EPOCH, number: 1 });
+        let mut exchange = LoginExchange::default();
+        let context = LoginContext { wall: WallTime::UNIX_EPOCH, number: 1 };
         for token in [&b""[..], b"abc", b""] {
-            let answer = AuthConfig::default().answer_sasl(&mut exchange, token, moment);
+            let answer = AuthConfig::default().answer_sasl(&mut exchange, token, context);
             assert_eq!((answer.token, answer.error), (None, ErrorCode::OK), "without users every token gets an answer");
         }
     }
@@ -212,7 +220,8 @@ mod tests {
         assert_eq!(fixed(&known, auth.clone()), Ok(AclBytes::encode_list(&[entry("bob")])));
         assert_eq!(fixed(&known, entry("a@b@c")), Err(ErrorCode::INVALID_ACL));
         assert_eq!(fixed(&known, Acl { id: None, ..entry("") }), Err(ErrorCode::MARSHALLING));
-        assert_eq!((fixed(&without, auth), fixed(&without, entry("x"))).0, Err(ErrorCode::INVALID_ACL));
+        assert_eq!(fixed(&without, auth), Err(ErrorCode::INVALID_ACL));
+        assert_eq!(fixed(&without, entry("x")), Err(ErrorCode::INVALID_ACL));
         let user = Identity::new("sasl", "bob");
         assert_eq!((known.user(&user), without.user(&user)), ("bob", ""));
         let all = [Identity::new("digest", "joe:x"), user, Identity::new("super", ""), Identity::new("ip", "::1")];

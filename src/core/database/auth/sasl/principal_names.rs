@@ -40,15 +40,19 @@ impl PrincipalNames {
             [name, host] => (name, Some(host)),
             _ => return None,
         };
-        if [Some(name), host].into_iter().flatten().any(|part| part.contains(['/', '@'])) || realm.contains(['/', '@'])
-        {
+        // With a separator inside a part, one principal could get the id of another.
+        let has_separator = |part: &str| part.contains(['/', '@']);
+        if components.iter().any(|part| has_separator(part)) || has_separator(realm) {
             return None;
         }
         let user = self.rules.user(components, realm, self.default_realm.as_deref());
         // A name that matches no rule is kept whole.
-        let (removes_host, removes_realm) = (user.is_some() && self.remove_host, user.is_some() && self.remove_realm);
+        let removes_host = user.is_some() && self.remove_host;
+        let removes_realm = user.is_some() && self.remove_realm;
         let mut id = user.unwrap_or_else(|| name.clone());
-        if let Some(host) = host.filter(|_| !removes_host) {
+        if let Some(host) = host
+            && !removes_host
+        {
             id = format!("{id}/{host}");
         }
         if !removes_realm {
