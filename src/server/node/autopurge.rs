@@ -30,12 +30,16 @@ pub(super) fn start_purging(
 
 /// Removes the files. One that cannot be removed is logged, and stays. Returns whether all are gone.
 fn remove_files(disk: &dyn Disk, old: &Purge) -> bool {
-    let remove = |dir, name: &str| match disk.remove(dir, name).map(|()| Event::Purged { name }.report()) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+    let remove = |dir, name: &str| match disk.remove(dir, name) {
+        Ok(()) => {
+            Event::Purged { name }.report();
+            true
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => true,
+        Err(error) => {
             tracing::warn!(name, %error, "autopurge cannot remove this file; it tries again later");
             false
         }
-        Ok(()) | Err(_) => true,
     };
     // A full volume may refuse the flush, and must be purged all the same.
     old.carry_out(remove, |dir| drop(disk.sync_dir(dir)))

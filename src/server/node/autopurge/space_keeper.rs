@@ -25,7 +25,7 @@ use crate::wire::ids::Zxid;
 
 /// What a snapshot has for each session: its id and its timeout.
 const SESSION_BYTES: u64 = 8 + 4;
-/// Each new log is empty for a moment. After this time it is waiting for space.
+/// Each new log is empty for a moment. One that is still empty after this time is waiting for space.
 const EMPTY_LOG_MAX: Duration = Duration::from_millis(100);
 /// The time until the next check if the directories cannot be read, or the server keeps no log.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,6 +36,13 @@ const FREEING_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// The event loop has stopped.
 struct ServerStopped;
 
+/// A log file that has no txn yet.
+#[derive(Clone, Copy)]
+struct EmptyLog {
+    zxid: Zxid,
+    first_seen: Instant,
+}
+
 pub(super) struct SpaceKeeper {
     disk: Arc<RealDisk>,
     database: SharedDatabase,
@@ -44,13 +51,13 @@ pub(super) struct SpaceKeeper {
     is_compressed: bool,
     /// `None` without autopurge.
     purge_interval: Option<Duration>,
+    /// How many snapshots autopurge retains.
     keep: usize,
     began: Instant,
     steps: PurgeSteps,
-    /// With the newest snapshot.
+    /// The last snapshot that was begun for lack of space, identified by the snapshot that was the newest then.
     urgent_snapshot: LastAttempt<Option<Zxid>>,
-    /// The log that is still empty, and when it was first seen.
-    next_log: Option<(Zxid, Instant)>,
+    empty_log: Option<EmptyLog>,
     /// The log gets the space of the reserve, because only a commit can make old files removable.
     yields_reserve: bool,
     /// [`Metrics::logged_bytes`] at the last check.
@@ -71,7 +78,7 @@ impl SpaceKeeper {
             began: Instant::now(),
             steps: PurgeSteps::default(),
             urgent_snapshot: LastAttempt::default(),
-            next_log: None,
+            empty_log: None,
             yields_reserve: false,
             logged_bytes: 0,
             warnings: SpaceWarnings::new(Arc::clone(&snapshots.metrics)),
@@ -86,7 +93,11 @@ impl SpaceKeeper {
             tracing::info!(bytes, "freed the preallocated space of logs that were not closed");
         }
         while let Ok(interval) = self.check() {
-            self.disk.reserve().wait(interval.min(self.purge_interval.unwrap_or(interval)));
+            let pause = match self.purge_interval {
+                Some(purge_interval) => interval.min(purge_interval),
+                None => interval,
+            };
+            self.disk.reserve().wait(pause);
             self.purge_if_due();
         }
     }
@@ -97,7 +108,8 @@ impl SpaceKeeper {
     }
 
     fn purge_if_due(&mut self) {
-        if self.purge_interval.is_some_and(|interval| self.steps.is_due(self.now(), Millis::from_duration(interval))) {
+        let Some(interval) = self.purge_interval else { return };
+        if self.steps.is_due(self.now(), Millis::from_duration(interval)) {
             self.purge();
         }
     }
@@ -121,46 +133,76 @@ impl SpaceKeeper {
         // This comes before all that takes time: a log with a backlog takes any free space at once.
         self.grow_reserve(&usage, &facts, false);
         let newest = usage.files.snapshots.last().map(|file| file.zxid);
-        if facts.keep.is_some() && facts.is_tight() && self.steps.is_due_early(self.now(), &usage.files) {
+        let has_autopurge = facts.keep.is_some();
+        if has_autopurge && facts.is_tight() && self.steps.is_due_early(self.now(), &usage.files) {
             self.purge();
             return Ok(Duration::ZERO);
         }
         let limit = facts.log_limit();
-        let Some(known) = self.event_loop.inspect_files(move |peer| peer.limit_log(limit)).ok_or(ServerStopped)? else {
+        let known = self.event_loop.inspect_files(move |peer| peer.limit_log(limit)).ok_or(ServerStopped)?;
+        let Some(known) = known else {
+            // This server keeps nothing on disk.
             self.resize_reserve(0);
             return Ok(IDLE_INTERVAL);
         };
-        let with_time = |zxid| self.next_log.filter(|(seen, _)| *seen == zxid).unwrap_or((zxid, began));
-        self.next_log = usage.files.next_log.map(with_time);
-        let stays_unwritten = self.next_log.is_some_and(|(_, since)| began - since >= EMPTY_LOG_MAX);
+        let stays_unwritten = self.track_empty_log(usage.files.next_log, began);
         let log_waits = facts.log_may_be_full() && (stays_unwritten || self.metrics.pulse.disk_is_full());
         let is_short = log_waits || facts.is_short();
         self.metrics.disk_space.log_limit_bytes.store(limit, Relaxed);
         self.metrics.disk_space.is_short.store(is_short, Relaxed);
+
         // Only a leader can tell a member that a snapshot is committed, and it looks for one only once its log is written.
         let awaits_commit =
             usage.unfinished_snapshot_bytes == 0 && newest.is_some_and(|zxid| !is_committed(zxid, known));
-        self.yields_reserve &= awaits_commit;
-        if is_short && facts.keep.is_some() && self.give_up_oldest(&usage, known) {
+        if !awaits_commit {
+            self.yields_reserve = false;
+        }
+        if is_short && has_autopurge && self.give_up_oldest(&usage, known) {
             self.reserve_freed_space(known);
             return Ok(Duration::ZERO);
         }
-        self.yields_reserve |= awaits_commit && facts.keep.is_some() && log_waits && self.metrics.pulse.disk_is_full();
+        if awaits_commit && has_autopurge && log_waits && self.metrics.pulse.disk_is_full() {
+            self.yields_reserve = true;
+        }
+        self.shrink_reserve(&facts);
+
+        // The size of a compressed snapshot is only an upper bound.
+        if log_waits && (facts.snapshot_fits() || self.is_compressed) {
+            self.begin_snapshot(newest)?;
+        }
+        let retains_all = usage.files.snapshots.len() >= self.keep;
+        self.warnings.update(&facts, retains_all);
+        self.metrics.disk_space.reserve_bytes.store(self.disk.reserve().bytes(), Relaxed);
+
+        let logged_bytes = self.metrics.logged_bytes.load(Relaxed);
+        let has_logged = logged_bytes != self.logged_bytes;
+        self.logged_bytes = logged_bytes;
+        let begins_log = self.empty_log.is_some() && !stays_unwritten;
+        Ok(facts.check_interval(has_logged || begins_log).max(rest))
+    }
+
+    /// Remembers since when the log `empty` has been empty. Returns whether that is so long that it must be waiting for space.
+    fn track_empty_log(&mut self, empty: Option<Zxid>, now: Instant) -> bool {
+        let Some(zxid) = empty else {
+            self.empty_log = None;
+            return false;
+        };
+        let first_seen = match self.empty_log {
+            Some(log) if log.zxid == zxid => log.first_seen,
+            _ => now,
+        };
+        self.empty_log = Some(EmptyLog { zxid, first_seen });
+        now - first_seen >= EMPTY_LOG_MAX
+    }
+
+    /// Frees all of the reserve if the log needs it, or else the excess if it is more than a quarter too large.
+    fn shrink_reserve(&self, facts: &SpaceFacts) {
         let wanted = facts.reserve_wanted();
         if self.yields_reserve {
             self.resize_reserve(0);
         } else if self.disk.reserve().bytes() > wanted + wanted / 4 {
             self.resize_reserve(wanted);
         }
-        // The size of a compressed snapshot is only an upper bound.
-        if log_waits && (facts.snapshot_fits() || self.is_compressed) {
-            self.begin_snapshot(newest)?;
-        }
-        self.warnings.update(&facts, usage.files.snapshots.len() >= self.keep);
-        self.metrics.disk_space.reserve_bytes.store(self.disk.reserve().bytes(), Relaxed);
-        let logged_bytes = self.metrics.logged_bytes.load(Relaxed);
-        let has_logged = std::mem::replace(&mut self.logged_bytes, logged_bytes) != logged_bytes;
-        Ok(facts.check_interval(has_logged || (usage.files.next_log.is_some() && !stays_unwritten)).max(rest))
     }
 
     fn measure(&self) -> io::Result<(DiskUsage, SpaceFacts)> {
@@ -180,24 +222,27 @@ impl SpaceKeeper {
     }
 
     fn next_snapshot_bytes(&self, usage: &DiskUsage) -> u64 {
-        let (plain, with_acls) = {
-            let database = self.database.read();
-            let (tree, sessions) = (database.tree(), database.sessions().len() as u64 * SESSION_BYTES);
-            (tree.approximate_bytes() + tree.len() as u64 * RECORD_BYTES + sessions, tree.memory_bytes() + sessions)
-        };
+        let database = self.database.read();
+        let tree = database.tree();
+        let sessions = database.sessions().len() as u64 * SESSION_BYTES;
+        let without_acls = tree.approximate_bytes() + tree.len() as u64 * RECORD_BYTES + sessions;
+        let with_acls = tree.memory_bytes() + sessions;
+        drop(database);
         let newest = usage.files.newest_snapshot_bytes();
         // Only the newest snapshot shows how much the ACLs take.
-        let plain = plain.max(newest.min(with_acls));
+        let plain = without_acls.max(newest.min(with_acls));
         match usage.files.snapshots.last() {
             Some(file) if self.is_compressed => {
                 let logs = files_from(&usage.files.logs, Zxid(file.zxid.0.saturating_add(1)));
-                plain.min(newest + usage.files.bytes_of(logs.iter().map(|log| &log.name)))
+                let logged_since = usage.files.bytes_of(logs.iter().map(|log| &log.name));
+                plain.min(newest + logged_since)
             }
             _ => plain,
         }
     }
 
-    /// Goes one step below `autopurge.snapRetainCount`. Returns whether the files have changed.
+    /// Goes one step below `autopurge.snapRetainCount`. Returns whether the files have changed. `known` has the last txn that is
+    /// known to be committed, and the last one that was applied.
     fn give_up_oldest(&mut self, usage: &DiskUsage, known: (Zxid, Zxid)) -> bool {
         let Some(old) = self.steps.give_up(self.now(), &*self.disk, &usage.files, known) else { return false };
         // If a snapshot has been finished or removed meanwhile, the usual purge may be enough.
@@ -226,11 +271,14 @@ impl SpaceKeeper {
 
     /// Begins a snapshot if the database has changed since the newest one, so that the logs can be purged.
     fn begin_snapshot(&mut self, newest: Option<Zxid>) -> Result<(), ServerStopped> {
-        if !self.urgent_snapshot.is_recent(&newest, self.now()) {
-            let after = newest.unwrap_or(Zxid::ZERO);
-            if self.event_loop.inspect_files(move |peer| peer.snapshot_for_space(after)).ok_or(ServerStopped)? {
-                self.urgent_snapshot.note(newest, self.now());
-            }
+        if self.urgent_snapshot.is_recent(&newest, self.now()) {
+            return Ok(());
+        }
+        let after = newest.unwrap_or(Zxid::ZERO);
+        let has_begun =
+            self.event_loop.inspect_files(move |peer| peer.snapshot_for_space(after)).ok_or(ServerStopped)?;
+        if has_begun {
+            self.urgent_snapshot.note(newest, self.now());
         }
         Ok(())
     }

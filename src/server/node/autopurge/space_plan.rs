@@ -1,5 +1,7 @@
 //! Decides how a server uses the space on its volumes: how large the reserve is, how often it takes a snapshot, and when it
 //! purges. All sizes are in bytes.
+//!
+//! The *reserve* is disk space that is held back for the next snapshot. An *interval* is the size of the txns between two snapshots.
 
 use std::time::Duration;
 
@@ -36,10 +38,11 @@ pub(super) struct SpaceFacts {
 impl SpaceFacts {
     /// The size that the reserve should have. The margin is for a tree that grows between two checks.
     pub(super) fn reserve_wanted(&self) -> u64 {
-        (self.next_snapshot + self.next_snapshot / 8 + MIB).next_multiple_of(MIB)
+        let margin = self.next_snapshot / 8 + MIB;
+        (self.next_snapshot + margin).next_multiple_of(MIB)
     }
 
-    /// Whether the reserve can have that size and still leave the log some room.
+    /// Whether the reserve can have its wanted size and still leave the log some room.
     pub(super) fn reserve_fits(&self) -> bool {
         let missing = self.reserve_wanted().saturating_sub(self.reserved);
         let for_log = if self.is_shared() { self.log_volume.floor() } else { 0 };
@@ -76,14 +79,15 @@ impl SpaceFacts {
 
     /// Whether old files have to go before `autopurge.purgeInterval` has passed.
     pub(super) fn is_tight(&self) -> bool {
-        self.log_room() < self.log_budget(self.retainable()) / 2
-            || self.snapshot_volume.room() < 2 * self.reserve_wanted()
-            || self.is_short()
+        let logs_are_tight = self.log_room() < self.log_budget(self.retainable()) / 2;
+        let snapshots_are_tight = self.snapshot_volume.room() < 2 * self.reserve_wanted();
+        logs_are_tight || snapshots_are_tight || self.is_short()
     }
 
     /// Whether the log or the next snapshot is about to run out of space.
     pub(super) fn is_short(&self) -> bool {
-        self.log_room() < (self.interval() / 4).clamp(MIB, ENOUGH_BYTES) || !self.reserve_fits()
+        let log_room_min = (self.interval() / 4).clamp(MIB, ENOUGH_BYTES);
+        self.log_room() < log_room_min || !self.reserve_fits()
     }
 
     /// Whether the log may be unable to write a batch of txns.
@@ -93,11 +97,19 @@ impl SpaceFacts {
 
     /// Whether nothing purges the snapshots and logs, and they are what fills a volume.
     pub(super) fn needs_purge(&self) -> bool {
-        let fills = |volume: Volume, own: u64| volume.free < own.min(volume.total / 4).min(PLENTY_BYTES);
-        let (with_snapshots, with_logs) = if self.is_shared() { (self.logs, self.snapshots) } else { (0, 0) };
-        self.keep.is_none()
-            && (fills(self.log_volume, self.logs + with_logs)
-                || fills(self.snapshot_volume, self.snapshots + with_snapshots))
+        if self.keep.is_some() {
+            return false;
+        }
+        let fills = |volume: Volume, own_bytes: u64| {
+            let free_min = own_bytes.min(volume.total / 4).min(PLENTY_BYTES);
+            volume.free < free_min
+        };
+        if self.is_shared() {
+            let own_bytes = self.logs + self.snapshots;
+            fills(self.log_volume, own_bytes) || fills(self.snapshot_volume, own_bytes)
+        } else {
+            fills(self.log_volume, self.logs) || fills(self.snapshot_volume, self.snapshots)
+        }
     }
 
     /// Whether `autopurge.snapRetainCount` snapshots fit, with their logs.
@@ -108,7 +120,8 @@ impl SpaceFacts {
     /// The time until the next check: too short for the log to use up its room.
     pub(super) fn check_interval(&self, is_writing: bool) -> Duration {
         let least_ms = if is_writing { 25 } else { 200 };
-        Duration::from_millis((self.log_room() / FASTEST_BYTES_PER_MS).clamp(least_ms, 1000))
+        let until_full_ms = self.log_room() / FASTEST_BYTES_PER_MS;
+        Duration::from_millis(until_full_ms.clamp(least_ms, 1000))
     }
 
     fn is_shared(&self) -> bool {
@@ -125,7 +138,8 @@ impl SpaceFacts {
     /// The space for snapshots, and on a shared volume for the logs too, beside a complete reserve.
     fn snapshot_budget(&self) -> u64 {
         let logs = if self.is_shared() { self.logs } else { 0 };
-        (self.snapshot_volume.room() + self.snapshots + self.reserved + logs).saturating_sub(self.reserve_wanted())
+        let available = self.snapshot_volume.room() + self.snapshots + self.reserved + logs;
+        available.saturating_sub(self.reserve_wanted())
     }
 
     /// The space for logs if `count` snapshots are retained.
@@ -139,11 +153,15 @@ impl SpaceFacts {
 
     /// How many snapshots can be retained: as many as configured, if they fit with the shortest intervals.
     fn retainable(&self) -> u64 {
-        let (snapshot, interval) = (self.next_snapshot.max(1), self.interval_min());
+        let snapshot = self.next_snapshot.max(1);
+        let interval = self.interval_min();
         let fitting = if self.is_shared() {
-            self.snapshot_budget().saturating_sub(EXTRA_INTERVALS * interval) / (snapshot + interval)
+            let budget = self.snapshot_budget().saturating_sub(EXTRA_INTERVALS * interval);
+            budget / (snapshot + interval)
         } else {
-            (self.snapshot_budget() / snapshot).min((self.log_budget(0) / interval).saturating_sub(EXTRA_INTERVALS))
+            let fitting_snapshots = self.snapshot_budget() / snapshot;
+            let fitting_intervals = self.log_budget(0) / interval;
+            fitting_snapshots.min(fitting_intervals.saturating_sub(EXTRA_INTERVALS))
         };
         fitting.min(self.keep.unwrap_or(1)).max(1)
     }
@@ -245,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn without_autopurge_the_warning_comes_at_a_quarter_and_only_for_own_files() {
+    fn without_autopurge_the_server_warns_if_its_own_files_leave_less_than_a_quarter_free() {
         let unpurged = |logs| SpaceFacts { keep: None, ..shared(256, 1, 1, logs) };
         assert!(!unpurged(180).needs_purge() && unpurged(200).needs_purge());
         assert!(!with_free(unpurged(5), 20 * MIB).needs_purge(), "other programs have filled the volume");

@@ -15,7 +15,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(600);
 struct LastWarned(Option<Instant>);
 
 impl LastWarned {
-    /// Whether it is time to log the warning. If so, the caller does.
+    /// Whether it is time to log the warning. If so, it counts as logged now.
     fn is_due(&mut self) -> bool {
         let is_due = self.0.is_none_or(|at| at.elapsed() >= REPEAT_INTERVAL);
         if is_due {

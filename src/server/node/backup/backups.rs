@@ -36,7 +36,14 @@ const BUSY_MAX: Duration = Duration::from_secs(60);
 /// How often the state of the peer is checked while a command waits for it.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Carries out these commands on a running server.
+/// What the peer reports about restores.
+struct RestoreProgress {
+    is_under_way: bool,
+    /// How many restores there have been since the start.
+    completed: u64,
+}
+
+/// Carries out the backup commands on a running server.
 pub(crate) struct ServerBackups {
     snapshots: SnapshotTask,
     event_loop: EventLoopHandle,
@@ -75,21 +82,15 @@ impl BackupService for ServerBackups {
             "replacing the database of this server, as requested by the admin command restore"
         );
         let _one_at_a_time = self.restoring.lock();
-        // Whether a restore is under way, and how many there have been.
-        let restores = || self.event_loop.inspect_files(|peer| (peer.restoring(), peer.restored()));
-        let Some((_, before)) = restores() else { return Err(is_stopping()) };
+        let before = self.restore_progress()?;
         self.event_loop.send(Input::Restore(Box::new(new_database)));
-        loop {
-            match restores() {
-                None => return Err(is_stopping()),
-                Some((true, _)) => thread::sleep(CHECK_INTERVAL),
-                Some((false, restored)) if restored == before => {
-                    return Err(BackupCommandError::NotNow(
-                        "the server is stopping and cannot restore a database".to_owned(),
-                    ));
-                }
-                Some((false, _)) => break,
-            }
+        let mut progress = self.restore_progress()?;
+        while progress.is_under_way {
+            thread::sleep(CHECK_INTERVAL);
+            progress = self.restore_progress()?;
+        }
+        if progress.completed == before.completed {
+            return Err(BackupCommandError::NotNow("the server is stopping and cannot restore a database".to_owned()));
         }
         self.snapshots.metrics.sample(BasicSummary::restore_time, millis(began.elapsed()));
         Ok(self.snapshots.database.read().last_zxid())
@@ -133,6 +134,13 @@ impl ServerBackups {
         }
     }
 
+    fn restore_progress(&self) -> Result<RestoreProgress, BackupCommandError> {
+        let progress = self
+            .event_loop
+            .inspect_files(|peer| RestoreProgress { is_under_way: peer.restoring(), completed: peer.restored() });
+        progress.ok_or_else(is_stopping)
+    }
+
     /// Waits for a limited time without asking for a snapshot: that would make the running one go at full speed.
     fn wait_for_running_snapshot(&self) {
         let deadline = Instant::now() + BUSY_MAX;
@@ -145,20 +153,21 @@ impl ServerBackups {
     fn begin(&self) -> Result<SnapshotStart, BackupCommandError> {
         let deadline = Instant::now() + BUSY_MAX;
         loop {
-            match self.event_loop.inspect_files(|peer| (peer.begin_snapshot(), peer.writes_snapshots())) {
-                None => return Err(is_stopping()),
-                Some((Some(start), _)) => return Ok(start),
-                Some((None, false)) => {
-                    let why = "this server cannot take a snapshot: it is not serving with a quorum, or does not store its \
-                        data on disk";
-                    return Err(BackupCommandError::NotNow(why.to_owned()));
-                }
-                Some((None, true)) if Instant::now() > deadline => {
-                    let why = format!("another snapshot is still being written after {} s", BUSY_MAX.as_secs());
-                    return Err(BackupCommandError::NotNow(why));
-                }
-                Some((None, true)) => thread::sleep(CHECK_INTERVAL),
+            let attempt = self.event_loop.inspect_files(|peer| (peer.begin_snapshot(), peer.writes_snapshots()));
+            let (start, writes_snapshots) = attempt.ok_or_else(is_stopping)?;
+            if let Some(start) = start {
+                return Ok(start);
             }
+            if !writes_snapshots {
+                let why = "this server cannot take a snapshot: it is not serving with a quorum, or does not store its \
+                    data on disk";
+                return Err(BackupCommandError::NotNow(why.to_owned()));
+            }
+            if Instant::now() > deadline {
+                let why = format!("another snapshot is still being written after {} s", BUSY_MAX.as_secs());
+                return Err(BackupCommandError::NotNow(why));
+            }
+            thread::sleep(CHECK_INTERVAL);
         }
     }
 
@@ -175,7 +184,8 @@ impl ServerBackups {
         let expected = trailer.digest.filter(|digest| digest.version == TxnDigest::VERSION && digest.zxid > Zxid::ZERO);
         // Apache may apply txns while it writes a snapshot. Here no log follows that would correct the tree, so the digests may
         // differ.
-        if let (Some(expected), Some(found)) = (expected, builder.digest())
+        if let Some(found) = builder.digest()
+            && let Some(expected) = expected
             && expected.tree != found
         {
             tracing::warn!(

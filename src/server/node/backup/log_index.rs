@@ -11,12 +11,12 @@ use crate::wire::ids::Zxid;
 
 /// The log thread reports about one position for each MiB, so this covers the last 4 GiB.
 const WRITTEN_MAX: usize = 4096;
-/// One for each backup that follows the log.
+/// How many ends of responses are remembered. Each backup that follows the log needs one.
 const SENT_MAX: usize = 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct LogIndex {
-    /// In the order of their zxids.
+    /// The positions that the log thread has reported, in the order of their zxids.
     written: Mutex<VecDeque<RecordPosition>>,
     /// The positions at which the latest responses ended.
     sent: Mutex<VecDeque<RecordPosition>>,
@@ -26,7 +26,9 @@ impl LogIndex {
     pub(crate) fn note_written(&self, position: RecordPosition) {
         let mut written = self.written.lock();
         // After a truncation, the log continues with lower zxids.
-        while written.pop_back_if(|last| last.zxid >= position.zxid).is_some() {}
+        while written.back().is_some_and(|last| last.zxid >= position.zxid) {
+            written.pop_back();
+        }
         if written.len() == WRITTEN_MAX {
             written.pop_front();
         }
@@ -46,10 +48,12 @@ impl LogIndex {
     /// The position of this txn, or of one shortly before it.
     pub(crate) fn at_or_before(&self, zxid: Zxid) -> Option<RecordPosition> {
         let sent = self.sent.lock().iter().find(|position| position.zxid == zxid).cloned();
-        sent.or_else(|| {
-            let written = self.written.lock();
-            written.get(written.partition_point(|position| position.zxid <= zxid).checked_sub(1)?).cloned()
-        })
+        if sent.is_some() {
+            return sent;
+        }
+        let written = self.written.lock();
+        let first_later = written.partition_point(|position| position.zxid <= zxid);
+        written.get(first_later.checked_sub(1)?).cloned()
     }
 }
 

@@ -47,9 +47,11 @@ impl StoredBackups {
 
     /// Opens the snapshot of this zxid, or the newest one.
     pub(crate) fn snapshot(&self, zxid: Option<Zxid>) -> Result<StoredSnapshot, BackupCommandError> {
+        // This fails unless the server is serving.
         self.extent()?;
         for found in list_snapshots(&*self.disk).map_err(failed)? {
-            if zxid.is_some_and(|zxid| zxid != found.zxid) || !looks_complete(&*self.disk, &found).unwrap_or(false) {
+            let is_wanted = zxid.is_none_or(|zxid| zxid == found.zxid);
+            if !is_wanted || !looks_complete(&*self.disk, &found).unwrap_or(false) {
                 continue;
             }
             // Autopurge may have removed it meanwhile.
@@ -69,18 +71,18 @@ impl StoredBackups {
             return Err(BackupCommandError::NotInHistory(why));
         }
         let history = KnownHistory { upto: applied.min(durable), last_txns: epochs.last_txns() };
-        let disk = self.slow_disk();
+        let disk = self.throttled_disk();
         for _ in 0..ATTEMPTS {
             let position = self.index.at_or_before(after);
-            let (max, body_max) = (RESPONSE_BYTES, self.body_bytes_max);
-            match find_txns_after(&disk, after, &history, position.as_ref(), max, body_max) {
+            match find_txns_after(&disk, after, &history, position.as_ref(), RESPONSE_BYTES, self.body_bytes_max) {
                 Ok(TxnsAfter::Found(part)) => match open_records(self.disk.log_dir(), &part) {
+                    // Autopurge has removed a file since the search.
                     Err(error) if error.kind() == ErrorKind::NotFound => {}
                     records => {
                         let records = records.map_err(failed)?;
-                        let (first, last) = (part.first, part.last.zxid);
+                        let txns = StoredTxns { first: part.first, last: part.last.zxid, records };
                         self.index.note_sent(after, part.last);
-                        return Ok(Some(StoredTxns { first, last, records }));
+                        return Ok(Some(txns));
                     }
                 },
                 Ok(TxnsAfter::Nothing) => return Ok(None),
@@ -94,7 +96,11 @@ impl StoredBackups {
                 Err(LogError { fault: LogFault::Io(error), .. }) if error.kind() == ErrorKind::NotFound => {}
                 Err(error @ LogError { fault: LogFault::Io(_), .. }) => return Err(failed(error)),
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, %error, "a part of the log is damaged; a backup needs a new snapshot");
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        %error,
+                        "a part of the log is damaged; a backup needs a new snapshot"
+                    );
                     return Err(BackupCommandError::LogGap(after));
                 }
             }
@@ -102,8 +108,8 @@ impl StoredBackups {
         Err(BackupCommandError::LogGap(after))
     }
 
-    /// The log is not in the page cache, so a search competes with its flushes for the disk.
-    fn slow_disk(&self) -> ReportingDisk<'_> {
+    /// The disk, with throttled reads. The log is not in the page cache, so a search competes with its flushes for the disk.
+    fn throttled_disk(&self) -> ReportingDisk<'_> {
         let began = Instant::now();
         let mut pace = BackgroundPace::new(&self.metrics, BackgroundSpeed::CatchingUp, began);
         ReportingDisk::new(&*self.disk, move |bytes| {

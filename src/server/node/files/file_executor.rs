@@ -34,9 +34,10 @@ pub(crate) struct FileExecutor {
 impl FileExecutor {
     /// After a failure the server stops, and changes no more files: they are in an unknown state.
     pub(crate) fn carry_out(&mut self, output: Output) {
-        if !self.has_failed
-            && let Err(error) = self.try_to_carry_out(output)
-        {
+        if self.has_failed {
+            return;
+        }
+        if let Err(error) = self.try_to_carry_out(output) {
             self.has_failed = true;
             let _already_failed = self.failures.try_send(error.to_string());
         }
@@ -66,7 +67,9 @@ impl FileExecutor {
                 self.write_small_file(EnsembleRecord::FILE, || record.save(&*self.log.disk), is_full)?
             }
             Output::MembershipChanged(membership) => {
-                self.members.iter().for_each(|files| files.lock().update(&membership))
+                if let Some(members) = &self.members {
+                    members.lock().update(&membership);
+                }
             }
             Output::Truncate(zxid) => {
                 let reloaded = pulse.while_loading(|| self.log.truncate(zxid))?;
@@ -76,7 +79,10 @@ impl FileExecutor {
                 let reloaded = pulse.while_loading(|| self.log.reload(last))?;
                 self.event_loop.send(Input::Truncated(Some(Box::new(reloaded))));
             }
-            Output::TruncateLog(zxid) => self.event_loop.send(Input::LogTruncated(self.log.truncate_log(zxid)?)),
+            Output::TruncateLog(zxid) => {
+                let durable = self.log.truncate_log(zxid)?;
+                self.event_loop.send(Input::LogTruncated(durable));
+            }
             _ => {}
         }
         Ok(())
@@ -90,7 +96,8 @@ impl FileExecutor {
         is_full: fn(&E) -> bool,
     ) -> Result<(), E> {
         let write = || self.kept.while_writing(self.log.disk.snapshot_dir().join(name), &write);
-        SpaceWait { metrics: &self.snapshots.metrics, event_loop: &self.event_loop, what: name, may_fit: &|| true }
-            .repeat(write, |error| self.is_member && is_full(error))
+        let wait =
+            SpaceWait { metrics: &self.snapshots.metrics, event_loop: &self.event_loop, what: name, may_fit: &|| true };
+        wait.repeat(write, |error| self.is_member && is_full(error))
     }
 }

@@ -42,18 +42,22 @@ struct Queued {
 impl FileQueue {
     /// Starts the thread.
     pub(crate) fn start(executor: FileExecutor) -> io::Result<Self> {
-        let (event_loop, metrics) = (executor.event_loop.clone(), Arc::clone(&executor.snapshots.metrics));
+        let event_loop = executor.event_loop.clone();
+        let metrics = Arc::clone(&executor.snapshots.metrics);
         let shared =
             Arc::new(SharedFiles { executor: Mutex::new(executor), queued: Mutex::default(), idle: Condvar::new() });
-        let ((to_thread, outputs), files) = (channel(), Arc::clone(&shared));
+        let (to_thread, outputs) = channel();
+        let files = Arc::clone(&shared);
         thread::Builder::new().name("files".to_owned()).spawn(move || {
             for output in outputs {
                 let bytes = txn_bytes(&output);
                 files.executor.lock().carry_out(output);
                 let mut queued = files.queued.lock();
-                (queued.outputs, queued.txn_bytes) = (queued.outputs - 1, queued.txn_bytes - bytes);
+                queued.outputs -= 1;
+                queued.txn_bytes -= bytes;
                 if queued.outputs == 0 {
                     files.idle.notify_all();
+                    // The event loop has work that waits until this thread is idle.
                     event_loop.send(Input::Tick);
                     drop(queued);
                     free_pages::free_now();
@@ -65,10 +69,12 @@ impl FileQueue {
 
     pub(crate) fn carry_out(&self, output: Output) {
         let mut queued = self.shared.queued.lock();
+        // Work that does not block is done at once, unless it would overtake queued work.
         if queued.outputs == 0 && output.file_work() == Some(FileWork::Starts) {
             return self.shared.executor.lock().carry_out(output);
         }
-        (queued.outputs, queued.txn_bytes) = (queued.outputs + 1, queued.txn_bytes + txn_bytes(&output));
+        queued.outputs += 1;
+        queued.txn_bytes += txn_bytes(&output);
         let _outlives_the_sender = self.to_thread.send(output);
     }
 
@@ -83,11 +89,9 @@ impl FileQueue {
 
     /// Returns whether the thread has become idle within `timeout`.
     pub(crate) fn wait_until_idle(&self, timeout: Duration) -> bool {
-        !self
-            .shared
-            .idle
-            .wait_while_for(&mut self.shared.queued.lock(), |queued| queued.outputs > 0, timeout)
-            .timed_out()
+        let mut queued = self.shared.queued.lock();
+        let waited = self.shared.idle.wait_while_for(&mut queued, |queued| queued.outputs > 0, timeout);
+        !waited.timed_out()
     }
 
     /// Bytes of txns that are not durable yet. While the thread works, only those behind that work are known.

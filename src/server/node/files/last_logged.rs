@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,8 @@ const LOG_TARGET: &str = "zkd::server::node::last_logged";
 
 /// `flushedZxid` is written at most this often.
 const FLUSHED_EVERY: Duration = Duration::from_millis(100);
-/// It is flushed at most this often, and at most this long after a write. Otherwise the kernel would keep it for half a minute.
+/// `flushedZxid` is flushed at most this often, and at most this long after a write. Otherwise the kernel would keep it for
+/// half a minute.
 const SYNCED_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -38,7 +39,7 @@ pub(crate) struct LastLoggedFile {
     /// Held while the file is written and while the log is truncated: the file must not name txns that were truncated.
     writing: Mutex<()>,
     /// The thread that writes `flushedZxid`.
-    follower: OnceLock<Thread>,
+    flushed_writer: OnceLock<Thread>,
 }
 
 impl LastLoggedFile {
@@ -50,43 +51,45 @@ impl LastLoggedFile {
             force_sync,
             durable: AtomicI64::new(0),
             writing: Mutex::new(()),
-            follower: OnceLock::new(),
+            flushed_writer: OnceLock::new(),
         })
     }
 
     /// Starts the thread that writes `flushedZxid`.
     pub(crate) fn follow_log(self: &Arc<Self>) -> io::Result<()> {
-        let this = Arc::downgrade(self);
-        let work = move || {
-            let mut synced = None;
-            let mut sync_at = Instant::now() + SYNCED_EVERY;
-            while let Some(this) = this.upgrade() {
-                let written = Some(this.write_flushed());
-                if synced.is_none() {
-                    // The start has recorded this zxid in `lastLoggedZxid`.
-                    synced = written;
-                }
-                if written != synced && Instant::now() >= sync_at {
-                    // A failure is reported with `lastLoggedZxid`, like one of the write.
-                    let _lower_bound = this.disk.sync_file(Dir::Logs, FLUSHED_FILE);
-                    synced = written;
-                    sync_at = Instant::now() + SYNCED_EVERY;
-                }
-                drop(this);
-                thread::sleep(FLUSHED_EVERY);
-                if written == synced {
-                    thread::park();
-                } else {
-                    thread::park_timeout(sync_at.saturating_duration_since(Instant::now()));
-                }
-            }
-        };
-        let thread = thread::Builder::new().name("flushed-zxid".to_owned()).spawn(work)?;
-        self.follower.get_or_init(|| thread.thread().clone());
+        let file = Arc::downgrade(self);
+        let thread =
+            thread::Builder::new().name("flushed-zxid".to_owned()).spawn(move || Self::keep_flushed_current(&file))?;
+        self.flushed_writer.get_or_init(|| thread.thread().clone());
         Ok(())
     }
 
-    /// Returns the zxid that it has written.
+    /// Writes `flushedZxid` whenever the log has advanced, for as long as `file` exists.
+    fn keep_flushed_current(file: &Weak<Self>) {
+        let mut last_synced = None;
+        let mut sync_at = Instant::now() + SYNCED_EVERY;
+        while let Some(file) = file.upgrade() {
+            let written = file.write_flushed();
+            // The first zxid needs no flush: the start has recorded it in `lastLoggedZxid`.
+            let synced = last_synced.get_or_insert(written);
+            if written != *synced && Instant::now() >= sync_at {
+                // A failure is reported with `lastLoggedZxid`, like one of the write.
+                let _lower_bound = file.disk.sync_file(Dir::Logs, FLUSHED_FILE);
+                *synced = written;
+                sync_at = Instant::now() + SYNCED_EVERY;
+            }
+            drop(file);
+            thread::sleep(FLUSHED_EVERY);
+            // `note_logged` wakes this thread.
+            if written == *synced {
+                thread::park();
+            } else {
+                thread::park_timeout(sync_at.saturating_duration_since(Instant::now()));
+            }
+        }
+    }
+
+    /// Writes `flushedZxid`, and returns the zxid in it.
     fn write_flushed(&self) -> Zxid {
         let _one_at_a_time = self.writing.lock();
         let durable = Zxid(self.durable.load(Relaxed));
@@ -99,7 +102,9 @@ impl LastLoggedFile {
     pub(crate) fn note_logged(&self, zxid: Zxid) {
         if self.force_sync {
             self.note_durable(zxid);
-            self.follower.get().into_iter().for_each(Thread::unpark);
+            if let Some(writer) = self.flushed_writer.get() {
+                writer.unpark();
+            }
         }
     }
 
@@ -108,7 +113,7 @@ impl LastLoggedFile {
         self.durable.fetch_max(zxid.0, Relaxed);
     }
 
-    /// Writes the file. If that fails, the server continues, but its next start may not detect missing logs.
+    /// Writes both files. If that fails, the server continues, but its next start may not detect missing logs.
     pub(crate) fn write(&self) {
         self.write_flushed();
         let _one_at_a_time = self.writing.lock();
@@ -129,8 +134,11 @@ impl LastLoggedFile {
     /// Writes the file again if it cannot be parsed, or names a txn that was not logged. Returns whether it was damaged.
     pub(crate) fn rewrite_if_damaged(&self) -> io::Result<bool> {
         let _one_at_a_time = self.writing.lock();
-        let (files, durable) = (read_last_logged(&*self.disk)?, Zxid(self.durable.load(Relaxed)));
-        let is_damaged = files.damaged || durable > Zxid::ZERO && files.last.is_some_and(|last| last.zxid > durable);
+        let files = read_last_logged(&*self.disk)?;
+        let durable = Zxid(self.durable.load(Relaxed));
+        // `durable` is zero while it is unknown, as after a truncation.
+        let is_ahead_of_log = durable > Zxid::ZERO && files.last.is_some_and(|last| last.zxid > durable);
+        let is_damaged = files.damaged || is_ahead_of_log;
         if is_damaged {
             remove_last_logged(&*self.disk)?;
             write_last_logged(&*self.disk, durable, &self.data_log_dir)?;

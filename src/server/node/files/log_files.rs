@@ -76,6 +76,7 @@ impl LogFiles {
         reports: LogReports,
         scrub: ScrubTrigger,
     ) -> io::Result<Self> {
+        let sync_factor = if settings.ensemble.is_some() { settings.config.quorum.log_sync_factor } else { None };
         let mut log = Self {
             disk: Arc::clone(&data.disk),
             last_logged: Arc::clone(&data.last_logged),
@@ -84,7 +85,7 @@ impl LogFiles {
             recovery: settings.recovery,
             tree: data.tree,
             history_txns: settings.history_txns(),
-            sync_factor: settings.ensemble.as_ref().and(settings.config.quorum.log_sync_factor).unwrap_or(0.0),
+            sync_factor: sync_factor.unwrap_or(0.0),
             budget: settings.budget,
             reports,
             scrub,
@@ -111,12 +112,16 @@ impl LogFiles {
 
     /// Appends txns. If the log thread has failed, it has reported why, and the server stops.
     pub(crate) fn append(&self, txns: Vec<(Zxid, Bytes)>) {
-        let _reported = self.writer.as_ref().map(|writer| writer.append(txns));
+        if let Some(writer) = &self.writer {
+            let _reported = writer.append(txns);
+        }
     }
 
     /// Begins a new log file with the next txn.
     pub(crate) fn roll(&self) {
-        let _reported = self.writer.as_ref().map(LogWriter::roll);
+        if let Some(writer) = &self.writer {
+            let _reported = writer.roll();
+        }
     }
 
     /// Bytes of txns that are not durable yet.
@@ -124,6 +129,7 @@ impl LogFiles {
         self.writer.as_ref().map_or(0, LogWriter::waiting_bytes)
     }
 
+    /// Runs `remove` so that neither the check for missing files nor `lastLoggedZxid` takes the removed txns for lost.
     fn while_removing(&self, remove: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.needed.while_changing(&*self.disk, || self.last_logged.while_truncating(remove))
     }
@@ -189,7 +195,11 @@ impl LogFiles {
         self.stop_writer();
         let result = match plan_truncation(&*self.disk, zxid, self.recovery.body_bytes_max)? {
             Some(plan) => {
-                tracing::info!(target: LOG_TARGET, %zxid, ?plan, "removing txns above this zxid, which the leader does not have");
+                tracing::info!(
+                    target: LOG_TARGET,
+                    %zxid, ?plan,
+                    "removing txns above this zxid, which the leader does not have"
+                );
                 self.while_removing(|| carry_out(&*self.disk, &plan))?;
                 let (last, result) = then(self)?;
                 self.last_logged.note_durable(last);
@@ -204,21 +214,30 @@ impl LogFiles {
 
     /// Reads the txns between two zxids for a learner, on another thread, and gives them to the event loop.
     pub(crate) fn read_on_thread(&self, link: LinkId, from: Zxid, until: Zxid, event_loop: &EventLoopHandle) {
-        let (disk, factor, body_bytes_max) = (Arc::clone(&self.disk), self.sync_factor, self.recovery.body_bytes_max);
-        let (handle, affordable) = (event_loop.clone(), self.budget.learner_queues as u64 / 3);
+        let disk = Arc::clone(&self.disk);
+        let factor = self.sync_factor;
+        let body_bytes_max = self.recovery.body_bytes_max;
+        let affordable = self.budget.learner_queues as u64 / 3;
+        let handle = event_loop.clone();
         let scrub = self.scrub.clone();
+        let read = move || {
+            let bytes_max = sync_bytes_max(&*disk, factor).map_err(|error| error.to_string())?;
+            let txns = read_txns_between(&*disk, from, until, bytes_max.min(affordable), body_bytes_max);
+            txns.map_err(|error| error.to_string())
+        };
         let work = move || {
-            let txns = sync_bytes_max(&*disk, factor)
-                .map_err(|error| error.to_string())
-                .and_then(|max| {
-                    read_txns_between(&*disk, from, until, max.min(affordable), body_bytes_max)
-                        .map_err(|error| error.to_string())
-                })
-                .unwrap_or_else(|error| {
-                    tracing::warn!(target: LOG_TARGET, error, "cannot read the log for a learner; sending it a snapshot instead");
+            let txns = match read() {
+                Ok(txns) => txns,
+                Err(error) => {
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        error,
+                        "cannot read the log for a learner; sending it a snapshot instead"
+                    );
                     scrub.scrub_soon();
                     None
-                });
+                }
+            };
             handle.send(Input::LogRead(link, txns));
         };
         if let Err(error) = FILE_WORK.begin(work) {
@@ -237,7 +256,8 @@ impl LogFiles {
 fn sync_bytes_max(disk: &dyn Disk, factor: f64) -> io::Result<u64> {
     let Some(newest) = list_snapshots(disk)?.into_iter().next() else { return Ok(SYNC_BYTES_MIN) };
     let size = disk.size(Dir::Snapshots, &newest.name)?;
-    Ok(((size as f64 * factor) as u64).clamp(SYNC_BYTES_MIN, SYNC_BYTES_MAX))
+    let bytes = (size as f64 * factor) as u64;
+    Ok(bytes.clamp(SYNC_BYTES_MIN, SYNC_BYTES_MAX))
 }
 
 /// Handles the reports of the log thread: passes them to the event loop, counts them, and stops the server if the log has failed.
@@ -249,9 +269,13 @@ pub(crate) fn log_reports(
     failures: &mpsc::Sender<String>,
 ) -> LogReports {
     let slow_ms = settings.log.fsync_warning_ms;
-    let (metrics, statistics) = (Arc::clone(&view.metrics), Arc::clone(&view.statistics));
-    let (last_logged, index) = (Arc::clone(&data.last_logged), Arc::clone(&data.log_index));
-    let (event_loop, failures, needed) = (event_loop.clone(), failures.clone(), Arc::clone(&data.needed));
+    let metrics = Arc::clone(&view.metrics);
+    let statistics = Arc::clone(&view.statistics);
+    let last_logged = Arc::clone(&data.last_logged);
+    let index = Arc::clone(&data.log_index);
+    let needed = Arc::clone(&data.needed);
+    let event_loop = event_loop.clone();
+    let failures = failures.clone();
     let disk = Arc::clone(&data.disk);
     Arc::new(move |report| match report {
         LogReport::Durable { durable, txns, bytes, took, latency, new_file, waited, position, .. } => {
@@ -266,24 +290,28 @@ pub(crate) fn log_reports(
             }
             statistics.flush_latency_ms.store(millis(latency), Relaxed);
             metrics.sample(BasicSummary::fsynctime, millis(took));
-            statistics.slow_flushes.fetch_add(u64::from(millis(took) > slow_ms), Relaxed);
+            if millis(took) > slow_ms {
+                statistics.slow_flushes.fetch_add(1, Relaxed);
+            }
             if took > SLOW_FLUSH {
                 statistics.activity.note_slow_flush(metrics.pulse.now(), Millis::from_duration(took));
             }
             metrics.sample(BasicSummary::sync_processor_batch_size, txns as u64);
             for WaitedTxns { txns, time } in waited {
-                for (metric, time) in [
-                    (AdvancedSummary::sync_processor_queue_time_ms, time),
-                    (AdvancedSummary::sync_processor_queue_and_flush_time_ms, time + took),
-                ] {
-                    metrics.advanced(metric).add_times(millis(time), txns as u64);
-                }
+                let queue_time = metrics.advanced(AdvancedSummary::sync_processor_queue_time_ms);
+                queue_time.add_times(millis(time), txns as u64);
+                let total_time = metrics.advanced(AdvancedSummary::sync_processor_queue_and_flush_time_ms);
+                total_time.add_times(millis(time + took), txns as u64);
             }
             event_loop.send(Input::Durable(durable));
         }
         LogReport::SizeLimit(_) => event_loop.send(Input::LogFileFull),
         LogReport::Full(reason) => {
-            tracing::error!(target: LOG_TARGET, reason, "the disk is full: writes are refused until there is space again");
+            tracing::error!(
+                target: LOG_TARGET,
+                reason,
+                "the disk is full: writes are refused until there is space again"
+            );
             metrics.pulse.set_disk_full(true);
             event_loop.send(Input::DiskFull(true));
         }

@@ -27,12 +27,13 @@ pub(crate) struct MemberFiles {
     me: Sid,
     /// The members that the files should contain.
     wanted: Membership,
-    /// The committed and the proposed members that they do contain.
+    /// The committed members that the files contain now.
     committed: Ensemble,
+    /// The proposed members that the files contain now.
     proposed: Option<Ensemble>,
-    /// zoo.cfg itself names the members, and has no copy yet.
+    /// Whether zoo.cfg itself names the members, and has not been copied to zoo.cfg.bak yet.
     needs_copy: bool,
-    /// The file that zoo.cfg names.
+    /// The dynamic configuration file that zoo.cfg names.
     dynamic: Option<PathBuf>,
     metrics: Arc<Metrics>,
     kept: Arc<KeptFiles>,
@@ -49,7 +50,8 @@ impl MemberFiles {
         metrics: Arc<Metrics>,
         kept: Arc<KeptFiles>,
     ) -> Self {
-        let (committed, proposed) = (membership.committed().clone(), membership.proposed().cloned());
+        let committed = membership.committed().clone();
+        let proposed = membership.proposed().cloned();
         let mut files = Self {
             config,
             me,
@@ -61,7 +63,9 @@ impl MemberFiles {
             metrics,
             kept,
         };
-        files.dynamic.iter().for_each(|file| files.kept.keep(file.clone()));
+        if let Some(dynamic) = &files.dynamic {
+            files.kept.keep(dynamic.clone());
+        }
         let copied = files.keep_original();
         files.report(copied);
         files
@@ -87,15 +91,19 @@ impl MemberFiles {
 
     fn write_changes(&mut self) -> anyhow::Result<()> {
         self.keep_original()?;
-        if let Some(proposed) = self.wanted.proposed().filter(|proposed| self.proposed.as_ref() != Some(proposed)) {
+        if let Some(proposed) = self.wanted.proposed()
+            && self.proposed.as_ref() != Some(proposed)
+        {
             self.write(&self.beside("dynamic.next"), dynamic_file_text(&proposed.text(), true).as_bytes())?;
         }
         let wanted = self.wanted.committed();
-        let is_news = self.committed.version() != wanted.version() || !self.committed.same_quorums(wanted);
+        let has_changed = self.committed.version() != wanted.version() || !self.committed.same_quorums(wanted);
         // Members without a version are those that an operator has written into the files.
-        if is_news && wanted.version() != 0 {
+        if has_changed && wanted.version() != 0 {
             let dynamic = self.write_committed(wanted)?;
-            self.dynamic.replace(dynamic.clone()).into_iter().for_each(|old| self.kept.forget(&old));
+            if let Some(old) = self.dynamic.replace(dynamic.clone()) {
+                self.kept.forget(&old);
+            }
             self.kept.keep(dynamic);
             self.committed = self.wanted.committed().clone();
         }
@@ -110,7 +118,8 @@ impl MemberFiles {
     fn report(&self, saved: anyhow::Result<()>) {
         let is_outdated = !self.committed.servers().eq(self.wanted.committed().servers());
         let unsaved = saved.err().map(|error| UnsavedMembers { reason: format!("{error:#}"), is_outdated });
-        if std::mem::replace(&mut *self.metrics.files.unsaved.lock(), unsaved.clone()) == unsaved {
+        let before = std::mem::replace(&mut *self.metrics.files.unsaved.lock(), unsaved.clone());
+        if before == unsaved {
             return;
         }
         match unsaved {
@@ -130,9 +139,11 @@ impl MemberFiles {
         let text = decode(&self.read()?);
         let dynamic = fs::canonicalize(&dynamic).with_context(|| format!("find {}", dynamic.display()))?;
         let dynamic = dynamic.to_str().with_context(|| format!("{} is not valid UTF-8", dynamic.display()))?;
-        let own = (self.committed.server(self.me), members.server(self.me));
-        let text = with_dynamic_file(&self.config.display().to_string(), &text, dynamic, own)?;
-        self.write(&self.config, text.as_bytes()).map(|()| dynamic.into())
+        let old_entry = self.committed.server(self.me);
+        let new_entry = members.server(self.me);
+        let text = with_dynamic_file(&self.config.display().to_string(), &text, dynamic, (old_entry, new_entry))?;
+        self.write(&self.config, text.as_bytes())?;
+        Ok(dynamic.into())
     }
 
     fn keep_original(&mut self) -> anyhow::Result<()> {

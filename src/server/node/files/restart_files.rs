@@ -21,18 +21,25 @@ const COMMITTED_FILE: &str = "committedZxid";
 /// `committedZxid` is written at most this often. It is only a lower bound, so it may be a little old.
 const WRITE_EVERY: Millis = Millis(100);
 
-/// Reads the committed zxid and the ensemble record. A damaged zxid is ignored: it is only a lower bound. A damaged record is
-/// `None`: it may have named voters without which this server must not form a quorum. No txn is from a later epoch than
-/// `accepted`.
+/// Reads the committed zxid and the ensemble record.
+///
+/// A damaged zxid is ignored, because it is only a lower bound. One from a later epoch than `accepted` counts as damaged.
+/// A damaged record is returned as `None`: it may have named voters without which this server must not form a quorum.
 ///
 /// # Errors
 /// If a file exists and cannot be read.
 pub(crate) fn read_restart_files(disk: &dyn Disk, accepted: Epoch) -> io::Result<(Zxid, Option<EnsembleRecord>)> {
-    let is_possible = |zxid: &Zxid| (0..=accepted.max(0)).contains(&zxid.epoch());
-    let committed = read_committed(disk)?.filter(is_possible).unwrap_or_else(|| {
-        tracing::warn!(target: LOG_TARGET, "committedZxid in the version-2 directory of dataDir is damaged, and is ignored");
-        Zxid::ZERO
-    });
+    let possible_epochs = 0..=accepted.max(0);
+    let committed = match read_committed(disk)? {
+        Some(zxid) if possible_epochs.contains(&zxid.epoch()) => zxid,
+        _ => {
+            tracing::warn!(
+                target: LOG_TARGET,
+                "committedZxid in the version-2 directory of dataDir is damaged, and is ignored"
+            );
+            Zxid::ZERO
+        }
+    };
     let record = EnsembleRecord::load(disk)?.inspect_err(|why| {
         tracing::warn!(
             target: LOG_TARGET,
@@ -61,17 +68,19 @@ pub fn write_committed_zxid(disk: &dyn Disk, committed: Zxid) -> io::Result<()> 
         .map(drop)
 }
 
-/// It always has the same length, so that a new zxid overwrites the old one in place.
+/// The content of `committedZxid`. It always has the same length, so that a new zxid overwrites the old one in place.
 fn committed_text(committed: Zxid) -> String {
     format!("0x{:016x}\n", committed.0)
 }
 
 /// Returns `None` if the file is damaged.
 fn read_committed(disk: &dyn Disk) -> io::Result<Option<Zxid>> {
-    let bytes = read_if_exists(disk, Dir::Snapshots, COMMITTED_FILE)?;
+    let Some(bytes) = read_if_exists(disk, Dir::Snapshots, COMMITTED_FILE)? else { return Ok(Some(Zxid::ZERO)) };
     // The file is never flushed, so a power cut can leave it without its first content.
-    let bytes = bytes.filter(|bytes| bytes.iter().any(|byte| *byte != 0));
-    Ok(bytes.map_or(Some(Zxid::ZERO), |bytes| String::from_utf8_lossy(&bytes).trim().parse().ok()))
+    if bytes.iter().all(|byte| *byte == 0) {
+        return Ok(Some(Zxid::ZERO));
+    }
+    Ok(String::from_utf8_lossy(&bytes).trim().parse().ok())
 }
 
 /// Writes `committedZxid`. The file survives the end of the process; after a power cut its content may be some seconds old.
@@ -80,7 +89,8 @@ pub(crate) struct CommittedZxidFile {
     to_writer: Sender<Zxid>,
     writer: JoinHandle<()>,
     written: Zxid,
-    not_before: Instant,
+    /// The earliest time for the next write. `None` before the first one.
+    not_before: Option<Instant>,
 }
 
 impl CommittedZxidFile {
@@ -92,7 +102,7 @@ impl CommittedZxidFile {
         let (to_writer, zxids) = channel();
         let work = move || write_each(&dir.join(COMMITTED_FILE), &zxids);
         let writer = thread::Builder::new().name("committed-zxid".to_owned()).spawn(work)?;
-        Ok(Self { to_writer, writer, written, not_before: Instant::ORIGIN })
+        Ok(Self { to_writer, writer, written, not_before: None })
     }
 
     /// Writes a new zxid. If the last write was only a moment ago, it returns the time at which the caller
@@ -101,11 +111,13 @@ impl CommittedZxidFile {
         if committed <= self.written {
             return None;
         }
-        if now < self.not_before {
-            return Some(self.not_before);
+        if let Some(not_before) = self.not_before
+            && now < not_before
+        {
+            return Some(not_before);
         }
         self.write(committed);
-        self.not_before = now + WRITE_EVERY;
+        self.not_before = Some(now + WRITE_EVERY);
         None
     }
 
@@ -128,7 +140,8 @@ impl CommittedZxidFile {
 fn write_each(path: &Path, zxids: &Receiver<Zxid>) {
     let mut file = None;
     while let Ok(first) = zxids.recv() {
-        if let Err(error) = write_in_place(&mut file, path, zxids.try_iter().last().unwrap_or(first)) {
+        let newest = zxids.try_iter().last().unwrap_or(first);
+        if let Err(error) = write_in_place(&mut file, path, newest) {
             tracing::warn!(
                 target: LOG_TARGET,
                 %error,
@@ -142,7 +155,11 @@ fn write_each(path: &Path, zxids: &Receiver<Zxid>) {
 
 fn write_in_place(file: &mut Option<File>, path: &Path, committed: Zxid) -> io::Result<()> {
     // Somebody may have removed the file, or linked it into a copy.
-    file.take_if(|file| file.metadata().is_ok_and(|metadata| metadata.nlink() != 1));
+    if let Some(open) = file
+        && open.metadata().is_ok_and(|metadata| metadata.nlink() != 1)
+    {
+        *file = None;
+    }
     let file = match file {
         Some(file) => file,
         none => none.insert(open_unshared(path, u64::MAX)?),

@@ -28,9 +28,10 @@ const LOG_TARGET: &str = "zkd::server::node::snapshot_writer";
 
 /// How many bytes of the tree are encoded under one shared lock. Txns are not applied meanwhile.
 const STEP_BYTES: usize = 16 * 1024;
-/// After a crash, all that was logged during an unfinished snapshot is replayed too. Once that is more than this many bytes, the
-/// snapshot is not throttled unless it has written [`LOG_FACTOR`] times as many as the rest.
+/// How many bytes of txns may be logged during a snapshot before it stops being throttled. After a crash, all that was logged
+/// during an unfinished snapshot is replayed too.
 const LOG_SLACK_BYTES: u64 = 64 << 20;
+/// [`LOG_SLACK_BYTES`] grows by one byte for this many bytes of the snapshot that are written.
 const LOG_FACTOR: u64 = 8;
 
 #[derive(Clone, Debug)]
@@ -47,7 +48,9 @@ pub(crate) struct SnapshotTask {
 impl SnapshotTask {
     /// Writes a snapshot that the peer has begun, on another thread, and tells the peer when it is done.
     pub(crate) fn write_on_thread(&self, start: SnapshotStart, event_loop: &EventLoopHandle) {
-        let (this, handle, walk) = (self.clone(), event_loop.clone(), start.walk);
+        let this = self.clone();
+        let handle = event_loop.clone();
+        let walk = start.walk;
         let work = move || {
             let written = this.log_result(&start, || this.write_or_wait(&start, &handle));
             if written.is_none() {
@@ -56,7 +59,11 @@ impl SnapshotTask {
             handle.send(Input::SnapshotWritten(walk, written.map(|(durable, _)| durable)));
         };
         if let Err(error) = FILE_WORK.begin(work) {
-            tracing::error!(target: LOG_TARGET, %error, "cannot start a thread to write a snapshot; the server tries again later");
+            tracing::error!(
+                target: LOG_TARGET,
+                %error,
+                "cannot start a thread to write a snapshot; the server tries again later"
+            );
             event_loop.send(Input::SnapshotWritten(walk, None));
         }
     }
@@ -69,13 +76,13 @@ impl SnapshotTask {
         self.write_unchanging(zxid).map(drop)
     }
 
-    /// Writes a database that stays at `zxid`, with a tree walk of its own.
+    /// Writes a database that stays at `zxid`, with a traversal of its own.
     fn write_unchanging(&self, zxid: Zxid) -> io::Result<u64> {
         let mut head = Vec::new();
-        let (walk, digest) = {
-            let mut database = self.database.write();
-            (database.begin_transfer(&mut head), database.snapshot_digest())
-        };
+        let mut database = self.database.write();
+        let walk = database.begin_transfer(&mut head);
+        let digest = database.snapshot_digest();
+        drop(database);
         let start = SnapshotStart { walk, zxid, digest, head, waits_for_space: false };
         let written = self.write(&start, BackgroundSpeed::Normal);
         self.database.write().end_snapshot(walk);
@@ -83,15 +90,15 @@ impl SnapshotTask {
     }
 
     fn write_or_wait(&self, start: &SnapshotStart, event_loop: &EventLoopHandle) -> io::Result<u64> {
-        // A tree walk cannot be repeated.
+        // A traversal of the tree cannot be repeated, so each further attempt begins its own.
         let mut unused = Some(start);
         let write = || match unused.take() {
             Some(start) => self.write(start, BackgroundSpeed::Normal),
             None => self.write_unchanging(start.zxid),
         };
         let may_fit = &|| !self.metrics.disk_space.lacks_snapshot_room.load(Relaxed);
-        SpaceWait { metrics: &self.metrics, event_loop, what: "a snapshot of its new database", may_fit }
-            .repeat(write, |error| start.waits_for_space && is_full(error))
+        let wait = SpaceWait { metrics: &self.metrics, event_loop, what: "a snapshot of its new database", may_fit };
+        wait.repeat(write, |error| start.waits_for_space && is_full(error))
     }
 
     /// Writes a snapshot and logs the result. Returns the proof that the file is complete and on stable storage, and its length
@@ -132,20 +139,22 @@ impl SnapshotTask {
         let logged_before = self.metrics.logged_bytes.load(Relaxed);
         let is_urgent = |written: u64| {
             let logged = self.metrics.logged_bytes.load(Relaxed).saturating_sub(logged_before);
-            logged > LOG_SLACK_BYTES + written / LOG_FACTOR
+            let logged_max = LOG_SLACK_BYTES + written / LOG_FACTOR;
+            logged > logged_max
                 || self.metrics.disk_space.snapshot_is_urgent(logged)
                 || self.metrics.files.missing.lock().is_some()
         };
         write_snapshot(&*self.disk, &file, &mut |out| {
             out.write_body(&start.head)?;
-            let (mut step, mut written) = (Vec::with_capacity(STEP_BYTES * 2), 0);
+            let mut step = Vec::with_capacity(STEP_BYTES * 2);
+            let mut written = 0;
             loop {
                 step.clear();
-                let (progress, is_awaited) = {
-                    let database = self.database.read();
-                    let progress = database.continue_snapshot(start.walk, STEP_BYTES, &mut step);
-                    (progress, database.snapshot_is_awaited())
-                };
+                let database = self.database.read();
+                let progress = database.continue_snapshot(start.walk, STEP_BYTES, &mut step);
+                let is_awaited = database.snapshot_is_awaited();
+                // Txns must not wait for the disk.
+                drop(database);
                 out.write_body(&step)?;
                 written += step.len() as u64;
                 match progress {

@@ -17,7 +17,7 @@ const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct SpaceWait<'a> {
     pub(crate) metrics: &'a Metrics,
     pub(crate) event_loop: &'a EventLoopHandle,
-    /// The file, for the log.
+    /// Describes the file in the log message.
     pub(crate) what: &'a str,
     /// Whether another attempt is likely to succeed.
     pub(crate) may_fit: &'a dyn Fn() -> bool,
@@ -31,7 +31,10 @@ impl SpaceWait<'_> {
         is_full: impl Fn(&E) -> bool,
     ) -> Result<T, E> {
         let mut written = write();
-        let Some(error) = written.as_ref().err().filter(|error| is_full(error)) else { return written };
+        let error = match &written {
+            Err(error) if is_full(error) => error,
+            _ => return written,
+        };
         tracing::error!(
             target: LOG_TARGET,
             %error,

@@ -20,14 +20,15 @@ const LOG_TARGET: &str = "zkd::server::node::damaged_files";
 const PREFIX: &str = "damaged.";
 /// The files of this many repairs are kept at most.
 const REPAIRS_KEPT: usize = 3;
-/// The files take at most this part of their volume.
+/// The kept files take at most the size of their volume divided by this.
 const VOLUME_SHARE: u64 = 10;
-/// They take at most this part of the space that would be free without them.
+/// The kept files take at most the space that would be free without them, divided by this.
 const FREE_SHARE: u64 = 4;
 
 /// Carries out a step of a repair. The log thread must be stopped.
 pub(crate) fn carry_out_repair(disk: &RealDisk, step: &RepairStep) -> io::Result<()> {
-    let name = format!("{PREFIX}{}", SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis());
+    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    let name = format!("{PREFIX}{now_ms}");
     step.carry_out(disk, &mut |dir, file| {
         let dir = if dir == Dir::Logs { disk.log_dir() } else { disk.snapshot_dir() };
         create_directory(&dir.join(&name))?;
@@ -38,7 +39,11 @@ pub(crate) fn carry_out_repair(disk: &RealDisk, step: &RepairStep) -> io::Result
         }
     })?;
     if *step == RepairStep::SetAside {
-        tracing::info!(target: LOG_TARGET, directory = name, "moved the old snapshots and logs to a subdirectory of version-2");
+        tracing::info!(
+            target: LOG_TARGET,
+            directory = name,
+            "moved the old snapshots and logs to a subdirectory of version-2"
+        );
         for dir in [disk.log_dir(), disk.snapshot_dir()] {
             if let Err(error) = limit_size(dir) {
                 tracing::warn!(
@@ -58,17 +63,19 @@ fn limit_size(dir: &Path) -> io::Result<()> {
     for (age, repair) in repairs.iter().enumerate() {
         for path in files_newest_first(repair)? {
             if age < REPAIRS_KEPT {
-                files.push((without_padding(&path)?, path));
+                files.push((remove_padding(&path)?, path));
             } else {
                 fs::remove_file(path)?;
             }
         }
     }
     let volume = rustix::fs::statvfs(dir)?;
-    let (total, free) =
-        (volume.f_blocks.saturating_mul(volume.f_frsize), volume.f_bavail.saturating_mul(volume.f_frsize));
+    let total = volume.f_blocks.saturating_mul(volume.f_frsize);
+    let free = volume.f_bavail.saturating_mul(volume.f_frsize);
     let used: u64 = files.iter().map(|(bytes, _)| bytes).sum();
-    keep_within(files, (total / VOLUME_SHARE).min(free.saturating_add(used) / FREE_SHARE))?;
+    let free_without_files = free.saturating_add(used);
+    let bytes_max = (total / VOLUME_SHARE).min(free_without_files / FREE_SHARE);
+    keep_within(files, bytes_max)?;
     for repair in repairs {
         let _not_empty = fs::remove_dir(repair);
     }
@@ -81,7 +88,11 @@ fn keep_within(files: Vec<(u64, PathBuf)>, mut bytes_max: u64) -> io::Result<()>
         match bytes_max.checked_sub(bytes) {
             Some(left) => bytes_max = left,
             None => {
-                tracing::info!(target: LOG_TARGET, file = %path.display(), bytes, "removing a file that was set aside, to save space");
+                tracing::info!(
+                    target: LOG_TARGET,
+                    file = %path.display(), bytes,
+                    "removing a file that was set aside, to save space"
+                );
                 fs::remove_file(path)?;
             }
         }
@@ -105,24 +116,28 @@ fn newest_first<T: Ord + Copy>(dir: &Path, time: impl Fn(&str) -> Option<T>) -> 
     let mut found = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        found.extend(entry.file_name().to_str().and_then(&time).map(|time| (time, entry.path())));
+        if let Some(time) = entry.file_name().to_str().and_then(&time) {
+            found.push((time, entry.path()));
+        }
     }
     found.sort_by_key(|(time, _)| Reverse(*time));
     Ok(found.into_iter().map(|(_, path)| path).collect())
 }
 
-/// Cuts the preallocated zeros off a log, unless a copy shares the file. Returns the size of the file.
-fn without_padding(path: &Path) -> io::Result<u64> {
+/// Truncates the preallocated zeros at the end of a log, unless a copy shares the file. Returns the size of the file.
+fn remove_padding(path: &Path) -> io::Result<u64> {
     let metadata = fs::metadata(path)?;
     let mut size = metadata.len();
-    if metadata.nlink() > 1 || path.file_name().and_then(|name| LogFile::parse(name.to_str()?)).is_none() {
+    let is_log = path.file_name().and_then(|name| LogFile::parse(name.to_str()?)).is_some();
+    if metadata.nlink() > 1 || !is_log {
         return Ok(size);
     }
     let file = OpenOptions::new().read(true).write(true).open(path)?;
-    let (zeros, mut piece) = (vec![0; 64 << 10], vec![0; 64 << 10]);
-    while let Some(before) = size.checked_sub(piece.len() as u64)
-        && file.read_exact_at(&mut piece, before).is_ok()
-        && piece == zeros
+    let zeros = vec![0; 64 << 10];
+    let mut block = zeros.clone();
+    while let Some(before) = size.checked_sub(block.len() as u64)
+        && file.read_exact_at(&mut block, before).is_ok()
+        && block == zeros
     {
         size = before;
     }

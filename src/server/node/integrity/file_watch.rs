@@ -1,4 +1,4 @@
-//! The thread that keeps the files fit for the next start, although other programs remove some of them or make them unwritable.
+//! The thread that keeps the files ready for the next start, even if other programs remove some of them or make them unwritable.
 //!
 //! A cron job that keeps the three newest logs is enough for Apache, which begins a log only with a snapshot. zkd also begins logs
 //! in between. While the server runs it has everything in memory, so it can write again what is lost.
@@ -29,13 +29,15 @@ use crate::wire::ids::Zxid;
 
 const LOG_TARGET: &str = "zkd::server::node::file_watch";
 
+/// How often the files are checked.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The same while a server that should stop waits for a snapshot.
+/// How often the files are checked while a stopping server waits for a snapshot.
 const STOPPING_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a server that should stop waits for the last check, and for the snapshots after it. The disk may hang.
+/// How long a stopping server waits for the last check. The disk may hang.
 const CHECK_MAX: Duration = Duration::from_secs(3);
+/// How long a stopping server waits for the snapshots that replace a missing file.
 const SNAPSHOTS_TIME_MAX: Duration = Duration::from_secs(600);
-/// So many snapshots are tried without a pause. The first may lack txns of the missing log that were still in flight.
+/// This many snapshots are tried without a pause. The first may lack txns of the missing log that were still in flight.
 const ATTEMPTS_AT_ONCE: u32 = 3;
 /// The pause between further attempts. The disk may be full.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(30);
@@ -57,7 +59,9 @@ impl FileWatch {
         let _next_check_tries_again = data.needed.find_missing(&*data.disk);
         if settings.ensemble.is_some() {
             let names = [EpochFile::Accepted.name(), EpochFile::Current.name(), EnsembleRecord::FILE];
-            names.into_iter().for_each(|name| data.kept.keep(data.disk.snapshot_dir().join(name)));
+            for name in names {
+                data.kept.keep(data.disk.snapshot_dir().join(name));
+            }
             data.kept.keep(settings.config.data_dir.join("myid"));
         }
         let watcher = FileWatcher {
@@ -93,8 +97,9 @@ struct FileWatcher {
     event_loop: EventLoopHandle,
     members: Option<Arc<Mutex<MemberFiles>>>,
     kept: Arc<KeptFiles>,
-    /// The snapshots that were begun since a file went missing, and the time of the last one.
+    /// How many snapshots were begun since a file went missing.
     attempts: u32,
+    /// When the last of those snapshots was begun.
     last_attempt: Instant,
 }
 
@@ -123,37 +128,66 @@ impl FileWatcher {
 
     /// Returns whether a file is missing, and a snapshot is being written.
     fn check(&mut self) -> bool {
-        self.members.iter().for_each(|files| files.lock().retry());
+        if let Some(members) = &self.members {
+            members.lock().retry();
+        }
         if let Err(error) = self.disk.restore_directories() {
             tracing::debug!(target: LOG_TARGET, %error, "cannot create a data directory again");
         }
         // A new snapshot also begins a new log, and the server would stop if it could not.
-        if let Some(dir) = [self.disk.snapshot_dir(), self.disk.log_dir()]
-            .into_iter()
-            .find(|dir| matches!(dir.try_exists(), Ok(false)))
-        {
-            self.report(Some(&dir.display().to_string()));
-            return false;
+        for dir in [self.disk.snapshot_dir(), self.disk.log_dir()] {
+            if matches!(dir.try_exists(), Ok(false)) {
+                self.report(Some(&dir.display().to_string()));
+                return false;
+            }
         }
-        let mut unrestored = None;
-        for (path, is_back) in self.kept.restore() {
-            let name = path.display().to_string();
-            if is_back { self.warn(&name) } else { unrestored = Some(name) }
-        }
+        let unrestored = self.restore_kept_files();
         let Ok(missing) = self.needed.find_missing(&*self.disk) else { return false };
-        let missing = missing.filter(|_| self.event_loop.inspect(|peer| peer.keeps_log()) == Some(true));
-        self.report(missing.as_ref().map(|file| &*file.name).or(unrestored.as_deref()));
-        let Some(MissingFile { snapshot, .. }) = missing else {
-            self.attempts = 0;
-            return false;
-        };
+        match missing {
+            Some(file) if self.keeps_log() => {
+                self.report(Some(&file.name));
+                self.replace_by_snapshot(&file)
+            }
+            _ => {
+                self.report(unrestored.as_deref());
+                self.attempts = 0;
+                false
+            }
+        }
+    }
+
+    /// Whether the peer stores its txns on disk. Otherwise no log is needed.
+    fn keeps_log(&self) -> bool {
+        self.event_loop.inspect(|peer| peer.keeps_log()) == Some(true)
+    }
+
+    /// Writes again the small files that were removed. Returns the name of one that could not be written.
+    fn restore_kept_files(&self) -> Option<String> {
+        let mut unrestored = None;
+        for file in self.kept.restore() {
+            let name = file.path.display().to_string();
+            if file.is_restored {
+                self.warn(&name);
+            } else {
+                unrestored = Some(name);
+            }
+        }
+        unrestored
+    }
+
+    /// Begins a snapshot that makes the `missing` file unnecessary, if an attempt is due. Returns whether one is being written.
+    fn replace_by_snapshot(&mut self, missing: &MissingFile) -> bool {
         let may_begin = self.attempts < ATTEMPTS_AT_ONCE || self.last_attempt.elapsed() >= ATTEMPT_INTERVAL;
+        // Without any snapshot, even one of an empty database at zxid 0 is newer.
+        let newest = missing.snapshot.unwrap_or(Zxid(-1));
         let begin = move |peer: &mut QuorumPeer| {
-            (may_begin && peer.snapshot_after(snapshot.unwrap_or(Zxid(-1))), peer.is_writing_snapshot())
+            let has_begun = may_begin && peer.snapshot_after(newest);
+            (has_begun, peer.is_writing_snapshot())
         };
         let (has_begun, is_writing) = self.event_loop.inspect_files(begin).unwrap_or_default();
         if has_begun {
-            (self.attempts, self.last_attempt) = (self.attempts.saturating_add(1), Instant::now());
+            self.attempts = self.attempts.saturating_add(1);
+            self.last_attempt = Instant::now();
         }
         is_writing
     }

@@ -14,6 +14,13 @@ use crate::disk::NewFile;
 #[derive(Debug, Default)]
 pub(crate) struct KeptFiles(Mutex<BTreeMap<PathBuf, Vec<u8>>>);
 
+/// A kept file that another program has removed.
+pub(crate) struct RemovedFile {
+    pub(crate) path: PathBuf,
+    /// False if it could not be written again.
+    pub(crate) is_restored: bool,
+}
+
 impl KeptFiles {
     /// Runs `write`, and keeps what it leaves at `path`.
     pub(crate) fn while_writing<T>(&self, path: PathBuf, write: impl FnOnce() -> T) -> T {
@@ -36,17 +43,24 @@ impl KeptFiles {
         self.0.lock().remove(path);
     }
 
-    /// Writes the files again that are gone. Returns them, each with whether it is back.
-    pub(crate) fn restore(&self) -> Vec<(PathBuf, bool)> {
+    /// Writes again the files that are gone, and returns them.
+    pub(crate) fn restore(&self) -> Vec<RemovedFile> {
         let kept = self.0.lock();
-        let is_gone = |path: &Path| path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
-        let gone = kept.iter().filter(|(path, _)| is_gone(path));
-        gone.map(|(path, content)| (path.clone(), write(path, content).is_ok())).collect()
+        let mut removed = Vec::new();
+        for (path, content) in kept.iter() {
+            let is_gone = path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
+            if is_gone {
+                let is_restored = write(path, content).is_ok();
+                removed.push(RemovedFile { path: path.clone(), is_restored });
+            }
+        }
+        removed
     }
 }
 
 fn write(path: &Path, content: &[u8]) -> io::Result<()> {
-    let (dir, name) = path.parent().zip(path.file_name()).ok_or(ErrorKind::InvalidInput)?;
+    let dir = path.parent().ok_or(ErrorKind::InvalidInput)?;
+    let name = path.file_name().ok_or(ErrorKind::InvalidInput)?;
     let mut file = NewFile::create(dir, &name.to_string_lossy())?;
     file.write_all(content)?;
     file.finish().map(drop)

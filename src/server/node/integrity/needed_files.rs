@@ -65,8 +65,11 @@ impl NeededFiles {
         let lacked_snapshot =
             newest_snapshot(disk).is_ok_and(|newest| zxid_of(newest.as_ref()) < zxid_of(known.snapshot.as_ref()));
         let changed = change();
+        // Forget all files except those that were missing before: the server's own removals are no loss, and must hide none.
         known.logs.retain(|first, _| was_missing.contains(first));
-        known.snapshot.take_if(|_| !lacked_snapshot);
+        if !lacked_snapshot {
+            known.snapshot = None;
+        }
         known.is_listed = false;
         let _next_check_tries_again = self.update(disk, &mut known);
         changed
@@ -100,14 +103,21 @@ impl NeededFiles {
         known.logs.retain(|first, _| needed.first().is_some_and(|oldest| *first >= oldest.zxid));
         // All but the last log are closed. Some network file systems number a closed file anew.
         let closed = known.logs.iter_mut().rev().skip(1);
-        closed.filter(|(first, _)| !gone.contains(first)).for_each(|(_, identity)| *identity = None);
+        for (first, identity) in closed {
+            if !gone.contains(first) {
+                *identity = None;
+            }
+        }
         // The snapshot may have all txns of the last log. That log stays known, because it may still be open.
         let is_covered = matches!(needed, [only] if only.zxid <= upto && last_logged <= upto);
-        let missing = needed.iter().find(|log| gone.contains(&log.zxid) && !is_covered);
+        let missing = if is_covered { None } else { needed.iter().find(|log| gone.contains(&log.zxid)) };
         if missing.is_none() {
             // A start stumbles over an emptied log that was written on, even if it needs none of its txns.
-            let emptied = gone.into_iter().map(LogFile::new).filter(|log| !is_intact(disk, log, None));
-            emptied.for_each(|log| drop(disk.remove(Dir::Logs, &log.name)));
+            for log in gone.into_iter().map(LogFile::new) {
+                if !is_intact(disk, &log, None) {
+                    let _may_be_gone = disk.remove(Dir::Logs, &log.name);
+                }
+            }
         }
         Ok(missing.map(|log| MissingFile { name: log.name.clone(), snapshot }))
     }
@@ -126,17 +136,25 @@ fn missing_logs(disk: &dyn Disk, logs: &Logs) -> BTreeSet<Zxid> {
     missing.map(|(first, _)| *first).collect()
 }
 
-/// An emptied log begins with zeros if it is written on.
+/// Whether a log exists, has not been emptied, and is still the file with this `identity`. An emptied log begins with zeros once
+/// the log thread has appended to it.
 fn is_intact(disk: &dyn Disk, log: &LogFile, identity: Option<u64>) -> bool {
     let check = || {
         let mut first = [0];
         let has_header = disk.open(Dir::Logs, &log.name, 0)?.read(&mut first)? == 1 && first != [0];
-        Ok(has_header && (identity.is_none() || identity == Some(disk.identity(Dir::Logs, &log.name)?)))
+        if !has_header {
+            return Ok(false);
+        }
+        match identity {
+            Some(expected) => Ok(disk.identity(Dir::Logs, &log.name)? == expected),
+            None => Ok(true),
+        }
     };
     passes(check())
 }
 
-/// Other errors, such as a lack of file descriptors, say nothing about the file. The scrub looks for damage.
+/// A check fails if it says so or the file is gone. Other errors, such as a lack of file descriptors, say nothing about the file.
+/// The scrub looks for damage.
 fn passes(check: io::Result<bool>) -> bool {
     check.unwrap_or_else(|error| error.kind() != ErrorKind::NotFound)
 }
@@ -188,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn an_emptied_file_is_missed() {
+    fn an_emptied_file_counts_as_missing() {
         for name in ["snapshot.5", "log.6"] {
             let files = Files::new("snapshot.5 log.6");
             files.0.put(dir(name), name, "");
@@ -197,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_missed_even_if_no_check_has_seen_it() {
+    fn a_removed_log_is_noticed_even_if_no_check_has_seen_it() {
         let files = Files::new("snapshot.0");
         files.1.note_logged(&files.0, Zxid(3), Some(Zxid(1)));
         assert_eq!(files.missing(), "log.1");
@@ -208,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn the_servers_own_removals_are_not_missed_and_hide_no_others() {
+    fn the_servers_own_removals_are_not_reported_and_hide_no_others() {
         let files = Files::new("snapshot.0 log.1 log.4 snapshot.8 log.9");
         let remove = |name| files.1.while_changing(&files.0, || files.0.remove(dir(name), name)).expect("removes");
         remove("snapshot.8");

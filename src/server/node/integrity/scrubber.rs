@@ -65,7 +65,11 @@ impl Scrubber {
     fn run(&self, interval: Duration, triggered: &Receiver<()>) {
         while triggered.recv_timeout(interval) != Err(RecvTimeoutError::Disconnected) {
             if let Err(error) = self.scrub() {
-                tracing::warn!(target: LOG_TARGET, %error, "cannot check the snapshot and the log for damage; trying again after scrubInterval");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    %error,
+                    "cannot check the snapshot and the log for damage; trying again after scrubInterval"
+                );
             }
             free_pages::free_now();
         }
@@ -83,11 +87,12 @@ impl Scrubber {
             );
         }
         for _ in 0..SNAPSHOTS_MAX {
-            if damage.is_some() {
-                metrics.set_scrub_finding(damage);
-                self.write_snapshot();
-                damage = self.find_damage()?;
+            if damage.is_none() {
+                break;
             }
+            metrics.set_scrub_finding(damage);
+            self.write_snapshot();
+            damage = self.find_damage()?;
         }
         if let Some(reason) = &damage {
             tracing::error!(
@@ -103,7 +108,7 @@ impl Scrubber {
         Ok(())
     }
 
-    /// Waits until the server serves.
+    /// What the peer expects the files to contain. It waits until the server serves.
     fn expected_files(&self) -> ExpectedFiles {
         loop {
             if let Some(expected) = self.event_loop.inspect_files(|peer| peer.expected_files()).flatten() {
@@ -118,17 +123,20 @@ impl Scrubber {
         let disk = &*self.snapshots.disk;
         let newest_snapshot = || list_snapshots(disk).map(|files| files.into_iter().next());
         loop {
-            let (expected, snapshot) = (self.expected_files(), newest_snapshot()?);
+            let expected = self.expected_files();
+            let snapshot = newest_snapshot()?;
             drop_cached_pages(disk)?;
             let slow_disk = throttled(disk, snapshot.as_ref().map(|file| disk.snapshot_dir().join(&file.name)));
-            match find_damage(&slow_disk, expected.durable, self.body_bytes_max) {
+            let found = match find_damage(&slow_disk, expected.durable, self.body_bytes_max) {
                 Ok(None) => return Ok(None),
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                found if self.expected_files().role_since == expected.role_since && newest_snapshot()? == snapshot => {
-                    return found;
-                }
-                _ => thread::sleep(RETRY),
+                found => found,
+            };
+            let has_same_role = self.expected_files().role_since == expected.role_since;
+            if has_same_role && newest_snapshot()? == snapshot {
+                return found;
             }
+            thread::sleep(RETRY);
         }
     }
 
@@ -148,12 +156,13 @@ impl Scrubber {
         let disk = &*self.snapshots.disk;
         let expected = self.expected_files();
         let mut is_damaged = self.snapshots.last_logged.rewrite_if_damaged()?;
-        if let Some((epochs, record)) = &expected.member
-            && !(has_epochs(disk, *epochs)? && EnsembleRecord::load(disk)?.as_ref() == Ok(record))
-            && self.expected_files().member == expected.member
-        {
-            self.event_loop.inspect_files(QuorumPeer::rewrite_epoch_files);
-            is_damaged = true;
+        if let Some((epochs, record)) = &expected.member {
+            let are_intact = has_epochs(disk, *epochs)? && EnsembleRecord::load(disk)?.as_ref() == Ok(record);
+            // The peer may have changed the files itself while they were being read.
+            if !are_intact && self.expected_files().member == expected.member {
+                self.event_loop.inspect_files(QuorumPeer::rewrite_epoch_files);
+                is_damaged = true;
+            }
         }
         if is_damaged {
             self.snapshots.metrics.repair.damage_found.fetch_add(1, Relaxed);
@@ -170,13 +179,17 @@ impl Scrubber {
 fn throttled(disk: &dyn Disk, snapshot: Option<PathBuf>) -> ReportingDisk<'_> {
     ReportingDisk::new(disk, move |bytes| {
         thread::sleep(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND));
-        snapshot.as_ref().map_or(Ok(()), |path| path.metadata().map(drop))
+        if let Some(path) = &snapshot {
+            path.metadata()?;
+        }
+        Ok(())
     })
 }
 
 /// Makes the next reads go to the disk: the page cache may still have the intact content.
 fn drop_cached_pages(disk: &RealDisk) -> io::Result<()> {
-    let (snapshots, logs) = (list_snapshots(disk)?, list_logs(disk)?);
+    let snapshots = list_snapshots(disk)?;
+    let logs = list_logs(disk)?;
     let Some(snapshot) = snapshots.first() else { return Ok(()) };
     let logs = files_from(&logs, snapshot.zxid).iter().map(|log| disk.log_dir().join(&log.name));
     for file in logs.chain([disk.snapshot_dir().join(&snapshot.name)]).filter_map(|path| File::open(path).ok()) {
