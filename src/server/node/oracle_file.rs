@@ -25,10 +25,12 @@ pub(super) fn watch_oracle(
     clock: &Arc<dyn Clock>,
     event_loop: &EventLoopHandle,
 ) -> io::Result<()> {
-    let Some(file) = settings.ensemble.as_ref().and_then(|_| settings.config.quorum.oracle.clone()) else {
+    if settings.ensemble.is_none() {
         return Ok(());
-    };
-    let (clock, event_loop) = (Arc::clone(clock), event_loop.clone());
+    }
+    let Some(file) = settings.config.quorum.oracle.clone() else { return Ok(()) };
+    let clock = Arc::clone(clock);
+    let event_loop = event_loop.clone();
     // Even while the file hangs, this server follows a leader that serves alone.
     event_loop.send(Input::Oracle(OracleAnswer::No));
     let watch = move || {
@@ -36,7 +38,9 @@ pub(super) fn watch_oracle(
         loop {
             let until = clock.now().instant + VALID_FOR;
             let read = read_answer(&file);
-            if let (Err(error), false) = (&read, has_warned) {
+            if let Err(error) = &read
+                && !has_warned
+            {
                 tracing::warn!(file = %file.display(), %error, "cannot read the oracle, so this server does not serve alone");
             }
             has_warned = read.is_err();

@@ -46,6 +46,15 @@ use crate::workers::FILE_WORK;
 /// How long connections may take to send their last responses when the server stops.
 const CLOSE_CONNECTIONS_MAX: Duration = Duration::from_millis(500);
 
+/// Where the client ports listen.
+#[derive(Clone, Copy)]
+struct ClientAddresses {
+    /// `clientPort`.
+    plain: Option<SocketAddr>,
+    /// `secureClientPort`.
+    secure: Option<SocketAddr>,
+}
+
 /// A running server.
 pub struct Server {
     view: ServerView,
@@ -72,7 +81,8 @@ impl Server {
         start_reloader: impl FnOnce(LiveSettings) -> std::io::Result<Arc<dyn ConfigReloader>>,
     ) -> Result<Self, ServerError> {
         let began = Instant::now();
-        let (metrics, clock) = (Arc::<Metrics>::default(), Arc::<SystemClock>::default());
+        let metrics = Arc::<Metrics>::default();
+        let clock = Arc::<SystemClock>::default();
         let started_at = clock.now().instant;
 
         fit_allocator_to(&settings.host, settings.budget.threads);
@@ -103,7 +113,7 @@ impl Server {
         let clients = client_context(settings, &view, &event_loop);
         http_ports.hold_requests();
         let (client_port, listening) = listen_for_clients(settings, &tls_keys, &clients, &threads)?;
-        if let [Some(address), _] = listening {
+        if let Some(address) = listening.plain {
             // The system chooses the port if `clientPort` is 0.
             view.client_port.store(address.port().into(), Relaxed);
         }
@@ -114,7 +124,8 @@ impl Server {
             view: view.clone(),
             clients: Arc::clone(&clients),
             event_loop: event_loop.clone(),
-            host: (settings.host, settings.memory_source),
+            host: settings.host,
+            memory_source: settings.memory_source,
         };
         let backups = ServerBackups::new(settings, &data, &view, &event_loop);
         let executor = OutputExecutor {
@@ -138,9 +149,17 @@ impl Server {
         watch_memory(settings, &view, &event_loop)?;
         start_history(view.clone())?;
         http_ports.serve(view.clone(), backups)?;
-        log_started(listening, began.elapsed(), settings.config.audit);
+        log_started(listening, began.elapsed(), settings);
         audit(&view, "serverStart", "success");
-        Ok(Self { view, event_loop, client_port, file_watch, client_address: listening[0], event_loop_task, failures })
+        Ok(Self {
+            view,
+            event_loop,
+            client_port,
+            file_watch,
+            client_address: listening.plain,
+            event_loop_task,
+            failures,
+        })
     }
 
     /// What reports show of this server.
@@ -219,9 +238,15 @@ fn new_peer(
 
 /// `None` without `reconfigEnabled`.
 fn member_files(settings: &ServerSettings, data: &ServerData) -> Option<Arc<Mutex<MemberFiles>>> {
-    let (ensemble, config) = (settings.ensemble.as_ref()?, &settings.config);
-    let (file, membership) = (config.file.clone().filter(|_| config.reconfig)?, ensemble.config.membership.clone());
-    let (metrics, kept) = (Arc::clone(&data.snapshots.metrics), Arc::clone(&data.kept));
+    let config = &settings.config;
+    if !config.reconfig {
+        return None;
+    }
+    let ensemble = settings.ensemble.as_ref()?;
+    let file = config.file.clone()?;
+    let membership = ensemble.config.membership.clone();
+    let metrics = Arc::clone(&data.snapshots.metrics);
+    let kept = Arc::clone(&data.kept);
     let files = MemberFiles::new(file, ensemble.me, membership, config.dynamic_file.clone(), metrics, kept);
     Some(Arc::new(Mutex::new(files)))
 }
@@ -246,23 +271,26 @@ fn start_file_queue(
     })
 }
 
-/// Opens the client ports. Returns them, and the addresses of `clientPort` and `secureClientPort`.
+/// Opens the client ports.
 fn listen_for_clients(
     settings: &ServerSettings,
     tls_keys: &TlsKeys,
     clients: &Arc<ClientContext>,
     threads: &Threads,
-) -> Result<(ClientPort, [Option<SocketAddr>; 2]), ListenError> {
+) -> Result<(ClientPort, ClientAddresses), ListenError> {
     let ports = ClientPortConfig {
         plain: settings.client_listen_address(),
         secure: settings.secure_listen_address(),
         tls: tls_keys.clients.clone(),
         port_unification: settings.config.tls.client_unification,
     };
-    listen(clients, ports, settings.config.listen_backlog, &threads.accepting, &threads.clients)
+    let (port, [plain, secure]) =
+        listen(clients, ports, settings.config.listen_backlog, &threads.accepting, &threads.clients)?;
+    Ok((port, ClientAddresses { plain, secure }))
 }
 
-fn log_started([address, secure]: [Option<SocketAddr>; 2], took: Duration, has_audit: bool) {
+fn log_started(listening: ClientAddresses, took: Duration, settings: &ServerSettings) {
+    let ClientAddresses { plain: address, secure } = listening;
     let ms = took.as_millis();
     match (address, secure) {
         (None, None) => Event::StartedWithoutPort { ms }.report(),
@@ -273,7 +301,7 @@ fn log_started([address, secure]: [Option<SocketAddr>; 2], took: Duration, has_a
         let host = if at.ip().is_unspecified() { "0.0.0.0/0.0.0.0".to_owned() } else { format!("/{}", at.ip()) };
         tracing::info!("binding to port {host}:{}", at.port());
     }
-    tracing::info!("ZooKeeper audit is {}.", if has_audit { "enabled" } else { "disabled" });
+    tracing::info!("ZooKeeper audit is {}.", if settings.config.audit { "enabled" } else { "disabled" });
 }
 
 fn audit(view: &ServerView, operation: &str, result: &str) {

@@ -40,7 +40,8 @@ pub(super) fn server_view(
     let throttles = Arc::new(Throttles::new(&settings.config, Arc::clone(&metrics)));
     let client_port = settings.client_address.as_ref().map_or(NO_PORT, |client| client.port.into());
     let connections = Arc::new(Connections::default());
-    metrics.settings.health.lock().applied = settings.config.sharing.is_enabled.then_some(Zxid::ZERO);
+    let applied = if settings.config.sharing.is_enabled { Some(Zxid::ZERO) } else { None };
+    metrics.settings.health.lock().applied = applied;
     ServerView {
         info: server_info(settings, started_at),
         settings: Arc::new(Reloadable::new(Arc::clone(&settings.config))),

@@ -100,8 +100,11 @@ impl NotifyConnection {
 fn watchdog_interval() -> Option<Duration> {
     let number = |name| env::var(name).ok()?.parse::<u64>().ok();
     // A process may inherit the variables of its parent.
-    let is_other = number("WATCHDOG_PID").is_some_and(|pid| pid != u64::from(std::process::id()));
-    let micros = number("WATCHDOG_USEC").filter(|micros| *micros > 0 && !is_other)?;
+    let is_for_other_process = number("WATCHDOG_PID").is_some_and(|pid| pid != u64::from(std::process::id()));
+    let micros = number("WATCHDOG_USEC")?;
+    if is_for_other_process || micros == 0 {
+        return None;
+    }
     Some(Duration::from_micros(micros) / REPORTS_PER_WATCHDOG)
 }
 
@@ -232,10 +235,11 @@ mod tests {
     }
 
     #[test]
-    fn systemd_gives_time_only_to_a_server_that_works_while_it_loads() {
+    fn a_loading_server_extends_the_start_timeout_only_while_it_uses_the_cpu() {
         let (_directory, systemd, reporter) = reporter();
         let (started, starts) = channel();
-        let (started, calls) = (Cell::new(Some(started)), Cell::new(0));
+        let started = Cell::new(Some(started));
+        let calls = Cell::new(0);
         // The process works for two intervals, then hangs for three, then fails.
         let cpu_seconds = || {
             calls.set(calls.get() + 1);
@@ -252,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_hangs_is_silent_until_it_works_again() {
+    fn a_server_that_hangs_does_not_feed_the_watchdog_until_it_recovers() {
         let (_directory, systemd, reporter) = reporter();
         let health = |hangs, status: &str| Health { hangs, status: status.to_owned() };
         let shared = Arc::new(Mutex::new(health(false, "follower")));

@@ -91,12 +91,15 @@ pub struct KerberosKeys {
 impl KerberosKeys {
     /// Reads `krb5.conf` if the JAAS configuration has keytabs or ticket caches.
     pub(crate) fn load(config: &Config) -> Result<Self, KerberosKeysError> {
-        let (sasl, kerberos) = (&config.sasl, &config.kerberos);
-        let is_used = [&sasl.logins, &sasl.quorum.accepted]
-            .iter()
-            .any(|accepted| matches!(accepted, Some(AcceptedLogins::Kerberos(_))))
-            || matches!(sasl.quorum.own, Some(OwnLogin::Kerberos(_)));
-        if is_used { Self::new(kerberos) } else { Ok(Self::default()) }
+        let sasl = &config.sasl;
+        let for_clients = matches!(sasl.logins, Some(AcceptedLogins::Kerberos(_)));
+        let for_incoming_servers = matches!(sasl.quorum.accepted, Some(AcceptedLogins::Kerberos(_)));
+        let for_own_login = matches!(sasl.quorum.own, Some(OwnLogin::Kerberos(_)));
+        if for_clients || for_incoming_servers || for_own_login {
+            Self::new(&config.kerberos)
+        } else {
+            Ok(Self::default())
+        }
     }
 
     /// Reads `krb5.conf`.
@@ -128,7 +131,8 @@ impl KerberosKeys {
         let file = keytab_path(&service.keytab, service.is_default_keytab, &self.conf);
         let watched = WatchedFiles::new(vec![file]);
         let keytab = self.service_keytab(service)?;
-        let (file, principal) = (keytab.file.clone(), keytab.principal.clone());
+        let file = keytab.file.clone();
+        let principal = keytab.principal.clone();
         let acceptor = Arc::new(TicketAcceptor::new(keytab.acceptor(&self.conf), Arc::clone(&self.replays)));
         let conf = Arc::clone(&self.conf);
         self.keytabs.push(Arc::new(ServiceKeytab { file, principal, conf, acceptor: Arc::clone(&acceptor), watched }));
@@ -169,12 +173,13 @@ impl KerberosKeys {
 
     /// Reads a keytab, which must have a key for the principal with this name.
     fn keys(&self, name: Option<&str>, file: &Path, place: &str) -> Result<LoadedKeytab, KerberosKeysError> {
-        let (place, keytab) = (place.to_owned(), file.to_owned());
+        let place = place.to_owned();
+        let keytab = file.to_owned();
         let principal = match name.map(|name| Principal::parse(name, self.conf.default_realm())).transpose() {
             Ok(principal) => principal,
             Err(error) => {
-                let (name, reason) = (name.unwrap_or_default().to_owned(), error.to_string());
-                return Err(KerberosKeysError::Principal { place, name, reason });
+                let name = name.unwrap_or_default().to_owned();
+                return Err(KerberosKeysError::Principal { place, name, reason: error.to_string() });
             }
         };
         let keys = match read_keytab(file) {
@@ -184,7 +189,8 @@ impl KerberosKeys {
         let Some(missing) = principal.as_ref().filter(|principal| keys.keys_of(principal).is_empty()) else {
             return Ok(LoadedKeytab { file: keytab, principal, keys });
         };
-        let (principal, types) = (missing.to_string(), listed(keys.unsupported_types(missing)));
+        let principal = missing.to_string();
+        let types = listed(keys.unsupported_types(missing));
         Err(if types.is_empty() {
             let others = listed(keys.entries().iter().map(|entry| &entry.principal));
             KerberosKeysError::NoKey { place, keytab, principal, others }
@@ -211,8 +217,10 @@ pub(crate) struct LoadedKeytab {
 impl LoadedKeytab {
     /// The encryption types of the principal's keys.
     pub(crate) fn types(&self) -> Vec<EncryptionType> {
-        let all = || self.keys.entries().iter().collect();
-        let own = self.principal.as_ref().map_or_else(all, |principal| self.keys.keys_of(principal));
+        let own = match &self.principal {
+            Some(principal) => self.keys.keys_of(principal),
+            None => self.keys.entries().iter().collect(),
+        };
         EncryptionType::ALL
             .into_iter()
             .filter(|known| own.iter().any(|entry| entry.key.encryption_type() == *known))
@@ -239,7 +247,9 @@ impl ServiceKeytab {
     fn reload(&self) {
         let reloaded = self.watched.reload(|| {
             let keys = read_keytab(&self.file)?;
-            if let Some(principal) = self.principal.as_ref().filter(|principal| keys.keys_of(principal).is_empty()) {
+            if let Some(principal) = &self.principal
+                && keys.keys_of(principal).is_empty()
+            {
                 return Err(format!("it has no key for {principal}"));
             }
             let keytab = LoadedKeytab { file: self.file.clone(), principal: self.principal.clone(), keys };
@@ -251,7 +261,11 @@ impl ServiceKeytab {
             None => {}
             Some(Ok(())) => {
                 let principal = self.principal.as_ref().map_or_else(|| "*".to_owned(), Principal::to_string);
-                tracing::info!(target: LOG_TARGET, %keytab, %principal, "the keytab has changed, and its keys are in use");
+                tracing::info!(
+                    target: LOG_TARGET,
+                    %keytab, %principal,
+                    "the keytab has changed, and its keys are in use"
+                );
             }
             Some(Err(reason)) => tracing::warn!(
                 target: LOG_TARGET,

@@ -19,9 +19,11 @@ pub struct LiveSettings {
     pub(in crate::server::node) view: ServerView,
     pub(in crate::server::node) clients: Arc<ClientContext>,
     pub(in crate::server::node) event_loop: EventLoopHandle,
-    /// What the server has divided at its start, and what has set that limit. The limits of the cgroup may have changed since, but
+    /// The cores and the memory that the server has divided at its start. The limits of the cgroup may have changed since, but
     /// the threads and the queues keep their shares.
-    pub(in crate::server::node) host: (HostResources, &'static str),
+    pub(in crate::server::node) host: HostResources,
+    /// What set the limit on memory at the start.
+    pub(in crate::server::node) memory_source: &'static str,
 }
 
 impl LiveSettings {
@@ -43,24 +45,33 @@ impl LiveSettings {
     /// # Errors
     /// See [`SettingsError`].
     pub fn translate(&self, config: &Config) -> Result<ServerSettings, SettingsError> {
-        let (in_effect, mut config) = (Arc::new(config.clone()), config.clone());
-        // These cannot change, and an unreadable keytab must not keep a new password from applying.
+        let in_effect = Arc::new(config.clone());
+        let mut config = config.clone();
+        // SASL between servers and Kerberos cannot be reloaded. They are left out, so that an unreadable keytab does not keep a
+        // new password from applying.
         config.sasl.quorum = QuorumSaslConfig::default();
-        config.sasl.logins.take_if(|logins| matches!(logins, AcceptedLogins::Kerberos(_)));
-        Ok(ServerSettings { config: in_effect, ..ServerSettings::on_host(&config, self.host)? })
+        if matches!(config.sasl.logins, Some(AcceptedLogins::Kerberos(_))) {
+            config.sasl.logins = None;
+        }
+        Ok(ServerSettings { config: in_effect, ..ServerSettings::on_host(&config, self.host, self.memory_source)? })
     }
 
     /// Applies the settings. It waits for the event loop, so it must not be called on the event loop's thread.
     pub fn apply(&self, settings: &ServerSettings, trust: SettingsTrust) {
-        let (view, config) = (&self.view, &settings.config);
-        let (old, old_auth) = (view.settings.get(), Arc::clone(view.database.read().auth()));
+        let view = &self.view;
+        let config = &settings.config;
+        let old = view.settings.get();
+        let old_auth = Arc::clone(view.database.read().auth());
         // What has come from the Kerberos files stays, with the keytab and the replay cache.
         let mut auth = settings.auth.clone();
         auth.sasl.names.clone_from(&old_auth.sasl.names);
         if matches!(old_auth.sasl.logins, Some(SaslLogins { mechanism: SaslMechanism::Gssapi(_), .. })) {
             auth.sasl.logins.clone_from(&old_auth.sasl.logins);
         }
-        let auth = Arc::new(if trust >= SettingsTrust::Salvaged { auth.without_operators() } else { auth });
+        if matches!(trust, SettingsTrust::Salvaged | SettingsTrust::Lost) {
+            auth = auth.without_operators();
+        }
+        let auth = Arc::new(auth);
         self.event_loop.send(Input::NewSettings(Box::new(ReloadedSettings {
             settings: Arc::clone(config),
             auth: Arc::clone(&auth),
@@ -71,7 +82,7 @@ impl LiveSettings {
         self.clients.limits.set(ClientLimits::new(&settings.config));
         self.clients.admission.configure(config);
         view.throttles.configure(config);
-        // A query runs after the inputs that were sent before it.
+        // Wait until the peer has the new settings: a query runs after the inputs that were sent before it.
         self.event_loop.inspect(|_| ());
         view.statistics.unread.limit(view.database.read().unread_bytes_max());
         view.connections.cut_if(auth.evicts(&old_auth));

@@ -95,12 +95,14 @@ impl ServerSettings {
     /// # Errors
     /// See [`SettingsError`].
     pub fn from_config(config: &Config) -> Result<Self, SettingsError> {
-        Self::on_host(config, host_resources(&config.memory))
+        let (host, memory_source) = host_resources(&config.memory);
+        Self::on_host(config, host, memory_source)
     }
 
     pub(in crate::server::node) fn on_host(
         config: &Config,
-        (host, memory_source): (HostResources, &'static str),
+        host: HostResources,
+        memory_source: &'static str,
     ) -> Result<Self, SettingsError> {
         let client_address = config.client_port.map(|port| HostPort::new(config.client_host.as_deref(), port));
         let secure_address = config.tls.client_port.map(|port| HostPort::new(config.tls.client_host.as_deref(), port));
@@ -110,7 +112,7 @@ impl ServerSettings {
         let mut kerberos = KerberosKeys::load(config)?;
         let auth = auth(config, &mut kerberos)?;
         let budget = MemoryBudget::new(&config.memory, config.client_threads, &host);
-        let ensemble = config.is_distributed().then(|| ensemble(config, &budget, &mut kerberos)).transpose()?;
+        let ensemble = if config.is_distributed() { Some(ensemble(config, &budget, &mut kerberos)?) } else { None };
         Ok(Self {
             client_address,
             secure_address,
@@ -175,7 +177,7 @@ impl ServerSettings {
 
     /// How many txns the server keeps in memory for learners.
     pub(in crate::server::node) fn history_txns(&self) -> usize {
-        self.ensemble.as_ref().map_or(0, |_| self.config.quorum.commit_log_count)
+        if self.ensemble.is_some() { self.config.quorum.commit_log_count } else { 0 }
     }
 }
 
@@ -189,13 +191,16 @@ fn ensemble(
     budget: &MemoryBudget,
     kerberos: &mut KerberosKeys,
 ) -> Result<EnsembleSettings, SettingsError> {
-    let (quorum, ticks_ms) = (&config.quorum, |ticks: u32| config.tick_ms.saturating_mul(ticks.into()));
+    let quorum = &config.quorum;
+    let ticks_ms = |ticks: u32| config.tick_ms.saturating_mul(ticks.into());
     let me = config.my_id.ok_or(SettingsError::NoMyId)?;
     let ensemble = Ensemble::from_members(config.members.clone())?;
     if ensemble.server(me).is_none() && config.own_server_entry.is_none() {
         return Err(SettingsError::NotAMember(me.0));
     }
     let proposed = config.proposed.clone().map(Ensemble::from_members).transpose()?;
+    let proposed = if config.reconfig { proposed } else { None };
+    let guest = if config.is_guest { Some(me) } else { None };
     let sasl = quorum_sasl(config, kerberos)?;
     Ok(EnsembleSettings {
         me,
@@ -217,8 +222,7 @@ fn ensemble(
             sasl,
         },
         config: EnsembleConfig {
-            membership: Membership::with_proposed(ensemble, proposed.filter(|_| config.reconfig))
-                .with_guest(config.is_guest.then_some(me)),
+            membership: Membership::with_proposed(ensemble, proposed).with_guest(guest),
             election: ElectionConfig {
                 resend_min: Millis(quorum.notification_min_ms),
                 resend_max: Millis(quorum.notification_max_ms),
@@ -276,8 +280,12 @@ fn logins(accepted: &AcceptedLogins, kerberos: &mut KerberosKeys) -> Result<Sasl
 /// SASL between servers.
 fn quorum_sasl(config: &Config, kerberos: &mut KerberosKeys) -> Result<QuorumSasl, SettingsError> {
     let quorum = &config.sasl.quorum;
-    let (true, Some(accepted)) = (quorum.enabled, &quorum.accepted) else { return Ok(QuorumSasl::default()) };
-    let own = match quorum.own.as_ref().filter(|_| quorum.learner_required) {
+    if !quorum.enabled {
+        return Ok(QuorumSasl::default());
+    }
+    let Some(accepted) = &quorum.accepted else { return Ok(QuorumSasl::default()) };
+    let own_login = if quorum.learner_required { quorum.own.as_ref() } else { None };
+    let own = match own_login {
         Some(OwnLogin::Password(own)) => Some(ShownLogin::Password(own.clone())),
         Some(OwnLogin::Kerberos(own)) => Some(kerberos.login(own, &config.kerberos.quorum_service)?),
         None => None,

@@ -28,62 +28,93 @@ pub(crate) struct TlsKeys {
 impl TlsKeys {
     pub(crate) fn load(settings: &ServerSettings) -> Result<Self, TlsError> {
         let config = &settings.config.tls;
-        let clients = config.serves_clients().then(|| Tls::for_clients(&config.client)).transpose()?;
-        let servers = config.serves_servers().then(|| Tls::for_servers(&config.quorum_settings)).transpose()?;
-        let admin = Some(&settings.config.admin).filter(|admin| admin.has_tls());
-        let admin = admin.map(|admin| Tls::for_admin(&config.quorum_settings, admin.needs_certificates)).transpose()?;
-        let metrics = settings.config.prometheus.https().as_ref().map(Tls::for_metrics).transpose()?;
-        Ok(Self {
-            clients: clients.map(Arc::new),
-            servers: servers.map(Arc::new),
-            admin: admin.map(Arc::new),
-            metrics: metrics.map(Arc::new),
-        })
+        let mut keys = Self { clients: None, servers: None, admin: None, metrics: None };
+        if config.serves_clients() {
+            keys.clients = Some(Arc::new(Tls::for_clients(&config.client)?));
+        }
+        if config.serves_servers() {
+            keys.servers = Some(Arc::new(Tls::for_servers(&config.quorum_settings)?));
+        }
+        let admin = &settings.config.admin;
+        if admin.has_tls() {
+            keys.admin = Some(Arc::new(Tls::for_admin(&config.quorum_settings, admin.needs_certificates)?));
+        }
+        if let Some(https) = settings.config.prometheus.https() {
+            keys.metrics = Some(Arc::new(Tls::for_metrics(&https)?));
+        }
+        Ok(keys)
     }
 
-    /// All of them.
+    /// All keys that are in use.
     pub(crate) fn all(&self) -> Vec<Arc<Tls>> {
         [&self.clients, &self.servers, &self.admin, &self.metrics].into_iter().flatten().cloned().collect()
     }
 
     /// How connections between servers are protected.
     pub(crate) fn quorum_tls(&self, config: &TlsConfig) -> QuorumTls {
-        let quorum_tls = |tls| QuorumTls::new(tls, config.quorum, config.quorum_unification);
-        self.servers.clone().map(quorum_tls).unwrap_or_default()
+        match &self.servers {
+            Some(tls) => QuorumTls::new(Arc::clone(tls), config.quorum, config.quorum_unification),
+            None => QuorumTls::default(),
+        }
     }
 
     /// Starts the thread that warns of an expiry and reloads changed files. For clients and servers a setting enables the reload; the
     /// key store for metrics is always reloaded, as Apache does.
     pub(crate) fn watch(self, settings: &ServerSettings) -> io::Result<()> {
-        let (config, all) = (&settings.config.tls, self.all());
-        let own = settings.ensemble.iter().filter_map(|it| it.config.membership.committed().server(it.me));
-        let peers = PeerDemands::new(config, own.flat_map(|own| &own.addresses).map(|at| at.host.clone()).collect());
-        let clients = self.clients.filter(|_| config.client_reload);
-        let servers = [self.servers, self.admin].into_iter().flatten().filter(|_| config.quorum_reload);
-        let reloaded = clients.into_iter().chain(servers).chain(self.metrics).collect();
-        let watch = (!all.is_empty()).then(|| CertificateWatch { all, reloaded, peers, warned_s: AtomicI64::new(0) });
-        reload_regularly("certificates", Vec::from_iter(watch), CertificateWatch::check)
+        let all = self.all();
+        if all.is_empty() {
+            return Ok(());
+        }
+        let config = &settings.config.tls;
+        let peers = PeerDemands::new(config, own_hosts(settings));
+        let mut reloadable = Vec::new();
+        if config.client_reload {
+            reloadable.push(self.clients);
+        }
+        if config.quorum_reload {
+            reloadable.push(self.servers);
+            reloadable.push(self.admin);
+        }
+        reloadable.push(self.metrics);
+        let reloaded = reloadable.into_iter().flatten().collect();
+        let watch = CertificateWatch { all, reloaded, peers, warned_s: AtomicI64::new(0) };
+        reload_regularly("certificates", vec![watch], CertificateWatch::check)
     }
+}
+
+/// The hosts in this server's own `server.N` entry.
+fn own_hosts(settings: &ServerSettings) -> Vec<String> {
+    let Some(ensemble) = &settings.ensemble else { return Vec::new() };
+    let Some(own) = ensemble.config.membership.committed().server(ensemble.me) else { return Vec::new() };
+    own.addresses.iter().map(|address| address.host.clone()).collect()
 }
 
 struct CertificateWatch {
     all: Vec<Arc<Tls>>,
+    /// The keys whose files are read again when they change.
     reloaded: Vec<Arc<Tls>>,
     peers: PeerDemands,
+    /// When an expiry was last logged, in seconds since 1970.
     warned_s: AtomicI64,
 }
 
 impl CertificateWatch {
     fn check(&self) {
-        self.reloaded.iter().for_each(|tls| tls.reload(&self.peers));
+        for tls in &self.reloaded {
+            tls.reload(&self.peers);
+        }
         let now_s = jiff::Timestamp::now().as_second();
-        let first = self.all.iter().min_by_key(|tls| tls.expiry_s());
-        if let Some(Warning::CertificateExpires { seconds_left }) =
-            first.and_then(|tls| tls.notices(now_s).into_iter().next())
+        let Some(first_to_expire) = self.all.iter().min_by_key(|tls| tls.expiry_s()) else { return };
+        let notice = first_to_expire.notices(now_s).into_iter().next();
+        if let Some(Warning::CertificateExpires { seconds_left }) = notice
             && now_s - self.warned_s.load(Relaxed) >= REMINDER_S
         {
             self.warned_s.store(now_s, Relaxed);
-            tracing::warn!(target: LOG_TARGET, hours_left = seconds_left / 3600, "a certificate of this server, or its CA, expires soon");
+            tracing::warn!(
+                target: LOG_TARGET,
+                hours_left = seconds_left / 3600,
+                "a certificate of this server, or its CA, expires soon"
+            );
         }
     }
 }

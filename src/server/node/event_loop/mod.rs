@@ -1,7 +1,7 @@
 //! The event loop: the only task that calls the peer. It feeds inputs to the peer one at a time and executes the outputs.
 //!
 //! It shares its thread with the connections to other servers. If one thread is enough for the clients, their connections run
-//! there as well: then the event loop gets the requests of all connections in one turn, and no other thread has to be woken for
+//! there as well: then the event loop gets the requests of all connections in one iteration, and no other thread has to be woken for
 //! the responses.
 
 pub(super) mod output_executor;
@@ -43,7 +43,7 @@ const YIELDS_MAX: usize = 4;
 const YIELD_MAX: Millis = Millis(2);
 /// The event loop wakes up at least this often.
 const IDLE_INTERVAL: Millis = Millis(1000);
-/// The same while ACKs are delayed.
+/// The event loop wakes up at least this often while ACKs are delayed.
 const PACING_INTERVAL: Millis = Millis(10);
 
 /// How often the event loop closes connections that have opened no session in time. Apache rounds their time limit up to ten
@@ -58,6 +58,7 @@ enum Message {
     /// An input with a permit. The permit is dropped when the input is handled and the log is not far behind.
     WithPermit(Input, FlowPermit),
     Query(PeerQuery),
+    /// A query that waits for the queued work on files: see [`EventLoopHandle::inspect_files`].
     FileQuery(PeerQuery),
     /// Finish the requests in flight, then stop.
     Stop,
@@ -89,8 +90,8 @@ impl EventLoopHandle {
         self.ask(Message::Query, query)
     }
 
-    /// The same for a caller that goes on to read or write files. It waits until they are as the peer assumes, unless that needs
-    /// space on the disk.
+    /// Like [`Self::inspect`], for a caller that goes on to read or write files. The query waits until the files are as the peer
+    /// assumes, unless that needs space on the disk.
     pub(super) fn inspect_files<T: Send + 'static>(
         &self,
         query: impl FnOnce(&mut QuorumPeer) -> T + Send + 'static,
@@ -189,7 +190,8 @@ impl EventLoopInbox {
         // batches.
         for _ in 0..YIELDS_MAX {
             yield_now().await;
-            if !inputs.take_waiting(&mut self.receiver) || clock.now().instant > began_at + YIELD_MAX {
+            let has_more = inputs.take_waiting(&mut self.receiver);
+            if !has_more || clock.now().instant > began_at + YIELD_MAX {
                 break;
             }
         }
@@ -221,27 +223,33 @@ impl EventLoop {
         committed_zxid: CommittedZxidFile,
         clock: Arc<dyn Clock>,
     ) -> io::Result<Self> {
-        let ticker = Ticker::start(Arc::clone(&clock), executor.event_loop.tick(), stand_in(&executor))?;
+        let ticker = Ticker::start(Arc::clone(&clock), executor.event_loop.tick(), heartbeats_while_busy(&executor))?;
         Ok(Self { peer, executor, committed_zxid, clock, ticker, announced: Zxid::ZERO, prepared: 0 })
     }
 
     /// Runs until the server is told to stop and no request is in flight.
     pub(super) async fn run(mut self, mut inbox: EventLoopInbox) {
-        let (mut permits, mut file_queries) = (Vec::new(), Vec::new());
-        let (mut stopping, mut sessionless_check_at) = (false, time::Instant::ORIGIN);
+        // Permits are held while the log is far behind, which makes the connections to other servers stop reading.
+        let mut permits = Vec::new();
+        let mut file_queries = Vec::new();
+        let mut stopping = false;
+        // The first check is due at once.
+        let mut sessionless_check_at = time::Instant::ORIGIN;
         loop {
             self.carry_out();
             self.peer.wake_clients();
-            let write_at = self.follow_files(&mut file_queries);
+            let write_at = self.run_work_that_awaits_files(&mut file_queries);
             if !self.executor.is_log_behind(self.peer.sync_backlog_bytes()) {
                 permits.clear();
             }
             if stopping && self.peer.is_idle(self.clock.now()) {
                 break;
             }
-            self.ticker.tick_at(earliest(self.due(), write_at));
+            self.ticker.tick_at(earliest(self.next_wakeup(), write_at));
             let Some(mut inputs) = inbox.next(&*self.clock).await else { break };
-            stopping |= inputs.stop;
+            if inputs.stop {
+                stopping = true;
+            }
             let now = self.clock.now();
             self.record_heartbeat(now.instant);
             if let Some(ensemble) = &mut self.executor.ensemble {
@@ -254,17 +262,13 @@ impl EventLoop {
                 self.handle(now, Input::Tick);
             }
             if !permits.is_empty() {
+                // This server is not reading from the others, so the peer must not take their silence for a failure.
                 self.peer.handle(now, Input::PeerInputPaused);
             }
             permits.extend(inputs.permits);
             if now.instant >= sessionless_check_at {
                 sessionless_check_at = now.instant + SESSIONLESS_CHECK_INTERVAL;
-                let (clients, mut wake) = (&self.executor.clients, Vec::new());
-                let timeout = Millis(clients.limits.get().settings.sessionless_ms);
-                clients.connections.expire_sessionless(timeout, now.instant);
-                clients.database.read().fit_clients_beside_tree(&clients.statistics.unread, &mut wake);
-                clients.statistics.unread.close_stalled(&mut wake);
-                wake.into_iter().for_each(Waker::wake);
+                self.close_stalled_connections(now.instant);
             }
             for query in inputs.queries {
                 query(&mut self.peer);
@@ -276,10 +280,24 @@ impl EventLoop {
         }
     }
 
-    /// Does what has to wait for the work on files. Returns when `committedZxid` is due again.
-    fn follow_files(&mut self, queries: &mut Vec<PeerQuery>) -> Option<time::Instant> {
+    /// Closes the connections that have opened no session in time, and those that have stopped reading their responses.
+    fn close_stalled_connections(&self, now: time::Instant) {
+        let clients = &self.executor.clients;
+        let timeout = Millis(clients.limits.get().settings.sessionless_ms);
+        clients.connections.expire_sessionless(timeout, now);
+        let mut wakers = Vec::new();
+        clients.database.read().fit_clients_beside_tree(&clients.statistics.unread, &mut wakers);
+        clients.statistics.unread.close_stalled(&mut wakers);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// Runs the file `queries`, wakes backups and updates `committedZxid`, as far as the queued work on files is done. Returns when
+    /// `committedZxid` is due again.
+    fn run_work_that_awaits_files(&mut self, queries: &mut Vec<PeerQuery>) -> Option<time::Instant> {
         if !queries.is_empty() && (self.executor.files.is_idle() || self.executor.metrics.pulse.disk_is_full()) {
-            queries.drain(..).for_each(|query| query(&mut self.peer));
+            for query in queries.drain(..) {
+                query(&mut self.peer);
+            }
             self.carry_out();
         }
         if !self.executor.files.are_current() {
@@ -294,7 +312,8 @@ impl EventLoop {
         let metrics = &self.executor.metrics;
         let flushed = metrics.basic(BasicSummary::sync_processor_batch_size).sum();
         let files = &self.executor.files;
-        metrics.pulse.beat(now, !files.is_idle() || files.waiting_bytes() > 0, flushed);
+        let disk_has_work = !files.is_idle() || files.waiting_bytes() > 0;
+        metrics.pulse.beat(now, disk_has_work, flushed);
     }
 
     /// Wakes backups that wait for the next txn, if there is one.
@@ -320,7 +339,7 @@ impl EventLoop {
     }
 
     fn carry_out(&mut self) {
-        let began = (self.prepared > 0).then(Instant::now);
+        let began = if self.prepared > 0 { Some(Instant::now()) } else { None };
         while let Some(output) = self.peer.poll_output() {
             self.executor.carry_out(output);
         }
@@ -331,33 +350,35 @@ impl EventLoop {
         }
     }
 
-    fn due(&self) -> time::Instant {
-        let paces = self.executor.ensemble.as_ref().is_some_and(|ensemble| ensemble.quorum.delays_acks());
-        let idle = self.clock.now().instant + if paces { PACING_INTERVAL } else { IDLE_INTERVAL };
-        self.peer.next_deadline().map_or(idle, |at| at.min(idle))
+    /// When the loop has to run again if no message arrives.
+    fn next_wakeup(&self) -> time::Instant {
+        let delays_acks = self.executor.ensemble.as_ref().is_some_and(|ensemble| ensemble.quorum.delays_acks());
+        let interval = if delays_acks { PACING_INTERVAL } else { IDLE_INTERVAL };
+        earliest(self.clock.now().instant + interval, self.peer.next_deadline())
     }
 }
 
 /// Returns what the ticker's thread calls while the event loop is late. It keeps the other members from giving up a server that is
 /// busy with one long txn, but not one that hangs (rule F5 of docs/replication.md).
-fn stand_in(executor: &OutputExecutor) -> impl FnMut() + Send + 'static {
+fn heartbeats_while_busy(executor: &OutputExecutor) -> impl FnMut() + Send + 'static {
     let signs_of_life = executor.ensemble.as_ref().map(|ensemble| ensemble.quorum.signs_of_life());
     let metrics = Arc::clone(&executor.metrics);
-    let mut last_turn_at = time::Instant::ORIGIN;
+    let mut last_iteration_at = time::Instant::ORIGIN;
     let mut last_steps = 0;
     move || {
-        let turn_at = metrics.pulse.now();
+        let iteration_at = metrics.pulse.now();
         let steps = metrics.pulse.steps();
-        // Steps from an earlier turn of the loop do not show that it still works.
-        let is_working = turn_at == last_turn_at && steps != last_steps;
+        // Steps from an earlier iteration of the loop do not show that it still works.
+        let is_working = iteration_at == last_iteration_at && steps != last_steps;
         if is_working && let Some(signs_of_life) = &signs_of_life {
             signs_of_life.send();
         }
-        last_turn_at = turn_at;
+        last_iteration_at = iteration_at;
         last_steps = steps;
     }
 }
 
+/// The messages for one iteration of the event loop, sorted by kind.
 #[derive(Default)]
 struct Inputs {
     list: Vec<Input>,

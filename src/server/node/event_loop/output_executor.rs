@@ -72,8 +72,8 @@ impl OutputExecutor {
     /// receives no more acknowledgements: its clients wait. If that disk makes no progress at all, the leader steps down.
     pub(crate) fn is_log_behind(&self, sync_backlog: usize) -> bool {
         // A server that is synchronising has no learners and no clients, so it can use their shares.
-        sync_backlog > self.budget.learner_queues.saturating_mul(2)
-            || self.files.waiting_bytes() > self.budget.log_backlog
+        let sync_backlog_max = self.budget.learner_queues.saturating_mul(2);
+        sync_backlog > sync_backlog_max || self.files.waiting_bytes() > self.budget.log_backlog
     }
 
     fn report_role(&mut self, role_status: Arc<RoleStatus>) {

@@ -27,7 +27,8 @@ impl RoleTimes {
 
     pub(crate) fn election_started(&mut self, now: Instant) {
         self.metrics.count(Counter::looking_count, 1);
-        (self.election_began, self.election_ended) = (Some(now), None);
+        self.election_began = Some(now);
+        self.election_ended = None;
         self.service_ended.get_or_insert(now);
     }
 
@@ -49,9 +50,12 @@ impl RoleTimes {
             }
             Mode::Standalone | Mode::ReadOnly => return,
         };
-        let (service_ended, election_ended) = (self.service_ended.take(), self.election_ended.take());
+        let service_ended = self.service_ended.take();
+        let election_ended = self.election_ended.take();
         self.sample_since(BasicSummary::unavailable_time, service_ended, now);
-        self.sample_since(sync_time, if mode == Mode::Leader { service_ended } else { election_ended }, now);
+        // A leader's time includes the election, and a learner's does not.
+        let began = if mode == Mode::Leader { service_ended } else { election_ended };
+        self.sample_since(sync_time, began, now);
     }
 
     fn sample_since(&self, summary: BasicSummary, began: Option<Instant>, now: Instant) {

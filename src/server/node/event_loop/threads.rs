@@ -7,9 +7,10 @@ use tokio::runtime::{Builder, Handle};
 
 use crate::free_pages;
 
-/// A busy thread runs this many tasks before it checks its sockets, and before it checks for tasks that other threads have
-/// woken. One task may serve many connections (`net::carrier`), so both are smaller than tokio's defaults.
+/// A busy thread runs this many tasks before it checks its sockets. One task may serve many connections (`net::carrier`), so
+/// this is less than tokio's default.
 const EVENT_INTERVAL: u32 = 4;
+/// A busy thread runs this many tasks before it checks for tasks that other threads have woken.
 const GLOBAL_QUEUE_INTERVAL: u32 = 4;
 
 /// Handles to the threads, which live as long as the process.
@@ -30,13 +31,11 @@ impl Threads {
     /// If a thread cannot be started.
     pub(crate) fn start(clients: usize) -> io::Result<Self> {
         let event_loop = start("owner".to_owned())?;
-        let (clients, accepting) = match clients {
-            0 | 1 => (vec![event_loop.clone()], event_loop.clone()),
-            count => {
-                let clients = (0..count).map(|number| start(format!("clients-{number}"))).collect::<io::Result<_>>()?;
-                (clients, start("accept".to_owned())?)
-            }
-        };
+        if clients <= 1 {
+            return Ok(Self { clients: vec![event_loop.clone()], accepting: event_loop.clone(), event_loop });
+        }
+        let clients = (0..clients).map(|number| start(format!("clients-{number}"))).collect::<io::Result<_>>()?;
+        let accepting = start("accept".to_owned())?;
         Ok(Self { event_loop, clients, accepting })
     }
 }

@@ -1,6 +1,6 @@
 //! Wakes the event loop when the peer's next deadline is due.
 //!
-//! A dedicated thread does the waiting. A timer on the event loop's thread would be set again in every turn of the event loop's
+//! A dedicated thread does the waiting. A timer on the event loop's thread would be set again in every iteration of the
 //! loop, which costs several system calls each time. The same thread notices when the event loop is late.
 
 use std::io;

@@ -36,7 +36,7 @@ impl WorkDone {
         }
     }
 
-    /// What was done since then. Nothing, if the metrics were reset meanwhile.
+    /// What was done since `before`. Nothing, if the metrics were reset meanwhile.
     const fn since(self, before: Self) -> Self {
         Self {
             prepared: self.prepared.saturating_sub(before.prepared),
@@ -65,6 +65,7 @@ impl WorkTimer {
             metrics.basic(BasicSummary::prep_process_time).add_times(each_ms, prepared);
             metrics.advanced(AdvancedSummary::close_session_prep_time).add_times(each_ms, session_ends);
         }
+        // The division fails if no txn was applied, and then there is nothing to record.
         if let Some(each_ms) = took_ms.checked_div(applied) {
             metrics.sample(BasicSummary::commit_process_time, took_ms);
             metrics.sample(BasicSummary::write_commit_proc_req_queued, waiting + own);

@@ -300,7 +300,8 @@ mod tests {
     #[test]
     fn a_failed_write_is_reported_and_repeated() {
         let mut files = Files::new("zoo.cfg", STATIC);
-        let (config, metrics) = (files.dir.path().join("zoo.cfg"), Arc::clone(&files.files.metrics));
+        let config = files.dir.path().join("zoo.cfg");
+        let metrics = Arc::clone(&files.files.metrics);
         let state = || (metrics.files.notice().is_some(), metrics.files.warnings().len());
         fs::remove_file(&config).expect("removes");
         files.members(ensemble(5, TWO), None);

@@ -27,7 +27,10 @@ const USABLE_BYTES_MIN: u64 = 8 * MIB;
 /// The address space for the heap, if it is limited. It is measured before the allocator has reserved any.
 static HEAP_BYTES: LazyLock<Option<u64>> = LazyLock::new(|| {
     let limit = mapping_limits().address_space?;
-    Some(limit.saturating_sub(mapped_bytes().unwrap_or(PROGRAM_BYTES) + THREADS * STACK_BYTES + limit / SPARE_FRACTION))
+    let program = mapped_bytes().unwrap_or(PROGRAM_BYTES);
+    let stacks = THREADS * STACK_BYTES;
+    let spare = limit / SPARE_FRACTION;
+    Some(limit.saturating_sub(program + stacks + spare))
 });
 
 /// Makes the allocators reserve no more than their share. Call it before the first thread starts. Until then, a process
@@ -36,7 +39,9 @@ pub(crate) fn divide_address_space() {
     let Some(heap) = *HEAP_BYTES else { return };
     share_one_malloc_arena();
     if heap >= ARENA_BYTES_MIN {
-        set_arena_bytes(heap / heap.div_ceil(DEFAULT_ARENA_BYTES));
+        // Arenas of equal size fill the heap exactly.
+        let arenas = heap.div_ceil(DEFAULT_ARENA_BYTES);
+        set_arena_bytes(heap / arenas);
     }
 }
 
@@ -46,10 +51,12 @@ pub(crate) fn usable_bytes() -> Option<u64> {
     // A small heap has too few large blocks for every thread to hold that many pages.
     let partly_used = (DATA_THREADS * THREAD_PAGES_BYTES).min(heap / 3 * 2);
     // Up to a quarter of a full page is lost, because blocks are rounded up.
-    Some(((heap - partly_used) / 4 * 3).max(USABLE_BYTES_MIN))
+    let usable = (heap - partly_used) / 4 * 3;
+    Some(usable.max(USABLE_BYTES_MIN))
 }
 
 fn mapped_bytes() -> Option<u64> {
     let sizes = crate::platform::read_kernel_file("/proc/self/statm").ok()?;
-    sizes.split(' ').next()?.parse::<u64>().ok()?.checked_mul(rustix::param::page_size() as u64)
+    let pages: u64 = sizes.split(' ').next()?.parse().ok()?;
+    pages.checked_mul(rustix::param::page_size() as u64)
 }

@@ -22,7 +22,7 @@ pub(crate) const DEFAULT_ARENA_BYTES: u64 = 1 << 30;
 /// mimalloc keeps larger blocks in pages of 4 MiB. Each thread has such pages for a dozen sizes, and one block in use pins a page.
 const MEDIUM_BYTES_MAX: usize = 80 << 10;
 
-/// [`ThreadPlan::maps_large_blocks`]. It never becomes false again.
+/// Whether the C library maps large blocks instead of mimalloc ([`ThreadPlan::maps_large_blocks`]). It never becomes false again.
 static MAPS_LARGE_BLOCKS: AtomicBool = AtomicBool::new(false);
 static SPARE: SpareBlocks = SpareBlocks::new();
 /// The spare blocks take at most this fraction of the memory.
@@ -47,7 +47,8 @@ fn is_mapped(bytes: usize) -> bool {
     bytes > MEDIUM_BYTES_MAX && MAPS_LARGE_BLOCKS.load(Relaxed)
 }
 
-/// mimalloc still has the large blocks from before the server knew its memory.
+/// Whether `block` belongs to the C library. Its size alone does not tell: mimalloc still has the large blocks that were allocated
+/// before the server knew its memory limit.
 #[inline]
 fn is_of_system(block: *mut u8, layout: Layout) -> bool {
     is_mapped(layout.size()) && !mi_is_in_heap_region(block)

@@ -47,13 +47,24 @@ fn machine_bytes(read: ReadFile<'_>) -> Option<u64> {
 /// The lowest limit of this process's cgroup and of those above it, in either version (cgroups(7)). Above `memory.high` the
 /// kernel all but stops a process that has no swap.
 fn cgroup_bytes(read: ReadFile<'_>) -> Option<u64> {
-    let (groups, mounts) = (read(Path::new("/proc/self/cgroup"))?, read(Path::new("/proc/self/mountinfo"))?);
+    let groups = read(Path::new("/proc/self/cgroup"))?;
+    let mounts = read(Path::new("/proc/self/mountinfo"))?;
     let mut limits = Vec::new();
     for (mount_point, own) in mounts.lines().filter_map(|mount| own_directory(mount, &groups)) {
-        limits.extend(read(&own.join("memory.stat")).and_then(|stat| inherited_bytes(&stat)));
+        if let Some(stat) = read(&own.join("memory.stat"))
+            && let Some(bytes) = inherited_bytes(&stat)
+        {
+            limits.push(bytes);
+        }
         for dir in own.ancestors().take_while(|dir| dir.starts_with(&mount_point)) {
-            let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
-            limits.extend(files.iter().filter_map(|file| read(&dir.join(file))?.trim().parse::<u64>().ok()));
+            for file in ["memory.max", "memory.high", "memory.limit_in_bytes"] {
+                // Without a limit, version 2 has the word "max" in the file.
+                if let Some(text) = read(&dir.join(file))
+                    && let Ok(bytes) = text.trim().parse::<u64>()
+                {
+                    limits.push(bytes);
+                }
+            }
         }
     }
     limits.into_iter().min()
@@ -67,6 +78,7 @@ fn inherited_bytes(stat: &str) -> Option<u64> {
 /// If a line of `mountinfo` is a cgroup file system with the memory controller: its mount point, and this process's directory.
 fn own_directory(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf)> {
     let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
+    // A line is `ID PARENT DEVICE ROOT MOUNT_POINT … - TYPE SOURCE OPTIONS` (proc(5)).
     let (place, kind) = mount.split_once(" - ")?;
     let is_v2 = match kind.split(' ').collect::<Vec<_>>()[..] {
         ["cgroup2", ..] => true,
@@ -74,12 +86,17 @@ fn own_directory(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf)> {
         _ => return None,
     };
     let mut paths = place.split(' ').skip(3).map(|path| path.replace("\\040", " ").replace("\\134", "\\"));
-    let (root, mount_point) = (paths.next()?, PathBuf::from(paths.next()?));
+    let root = paths.next()?;
+    let mount_point = PathBuf::from(paths.next()?);
+    // Each line of `groups` is `ID:CONTROLLERS:PATH`.
     let mut entries = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
     let (_, group) =
         entries.find(|(controllers, _)| if is_v2 { controllers.is_empty() } else { has_memory(controllers) })?;
-    // A container without a cgroup namespace has only its own group mounted.
-    let own = Path::new(group).strip_prefix(root).map_or_else(|_| mount_point.clone(), |below| mount_point.join(below));
+    let own = match Path::new(group).strip_prefix(root) {
+        Ok(below) => mount_point.join(below),
+        // A container without a cgroup namespace has only its own group mounted.
+        Err(_) => mount_point.clone(),
+    };
     Some((mount_point, own))
 }
 

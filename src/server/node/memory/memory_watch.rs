@@ -23,15 +23,15 @@ const LOG_TARGET: &str = "zkd::server::node::memory_watch";
 const INTERVAL: Duration = Duration::from_secs(1);
 /// After this many intervals the limits may log again.
 const INTERVALS_PER_PERIOD: u32 = 10;
-/// From this part of a limit on there is a warning, percent.
+/// The server warns at this percentage of a limit.
 const WARNING_PERCENT: u64 = DataLimit::CLOSE_PERCENT;
-/// The subtrees are measured from this part of the limit on, so that the first warning knows which of them grows, percent.
+/// Subtrees are measured from this percentage of the limit, so that the first warning can name the one that grows.
 const MEASURED_PERCENT: u64 = 50;
-/// They are measured again, and the warning is logged again, after a change of this size, percent.
+/// Subtrees are measured again, and the warning is repeated, after a change of this many percentage points.
 const STEP_PERCENT: u64 = 5;
 /// The database is locked while this many znodes are measured.
 const ZNODES_AT_ONCE: u32 = 20_000;
-/// A longer path is cut in a warning, characters.
+/// A warning truncates a path to this many characters.
 const PATH_CHARS_MAX: usize = 200;
 
 /// Logs the limits, and starts the thread. It lives as long as the process.
@@ -41,10 +41,17 @@ pub(crate) fn watch_memory(
     event_loop: &EventLoopHandle,
 ) -> io::Result<()> {
     let budget = settings.budget;
-    let data_max =
-        Some(budget.data.for_tree(view.database.read().tree().memory_bytes())).filter(|bytes| *bytes != u64::MAX);
+    let tree_bytes = view.database.read().tree().memory_bytes();
+    let data_max = match budget.data.for_tree(tree_bytes) {
+        u64::MAX => None,
+        bytes => Some(bytes),
+    };
     let client_threads = budget.threads.count;
-    tracing::info!(target: LOG_TARGET, bytes = budget.total, set_by = settings.memory_source, data_max, client_threads, "memory limit");
+    tracing::info!(
+        target: LOG_TARGET,
+        bytes = budget.total, set_by = settings.memory_source, data_max, client_threads,
+        "memory limit"
+    );
     if !budget.threads_fit {
         tracing::warn!(
             target: LOG_TARGET,
@@ -53,7 +60,8 @@ pub(crate) fn watch_memory(
             "the threads of nio.numSelectorThreads can make this server exceed its memory; remove the setting, or add memory"
         );
     }
-    let (event_loop, mut watch) = (event_loop.clone(), MemoryWatch::new(view.clone(), budget.total));
+    let event_loop = event_loop.clone();
+    let mut watch = MemoryWatch::new(view.clone(), budget.total);
     let work = move || {
         let mut quotas = QuotaWatch::default();
         loop {
@@ -75,8 +83,8 @@ struct MemoryWatch {
     view: ServerView,
     memory_max: u64,
     subtrees: SubtreeSizes,
-    /// The part of the limit that the data took when the subtrees were measured, percent.
-    measured_at: u64,
+    /// The percentage of the limit that the data took when the subtrees were last measured.
+    measured_at_percent: u64,
     /// The subtree that grows, and its size in bytes.
     growing: Option<(String, u64)>,
     has_warned_of_watches: bool,
@@ -88,7 +96,7 @@ impl MemoryWatch {
             view,
             memory_max,
             subtrees: SubtreeSizes::default(),
-            measured_at: 0,
+            measured_at_percent: 0,
             growing: None,
             has_warned_of_watches: false,
         }
@@ -107,19 +115,24 @@ impl MemoryWatch {
                 warnings: sequence_warning(&database).into_iter().collect(),
             }
         };
-        let warnings = [self.data_warning(&usage), self.watch_warning(&usage)];
-        usage.warnings.extend(warnings.into_iter().flatten());
+        if let Some(warning) = self.data_warning(&usage) {
+            usage.warnings.push(warning);
+        }
+        if let Some(warning) = self.watch_warning(&usage) {
+            usage.warnings.push(warning);
+        }
         *self.view.metrics.overload.usage.lock() = usage;
     }
 
     fn data_warning(&mut self, usage: &MemoryUsage) -> Option<Warning> {
         let percent = percent(usage.data, usage.data_max);
-        let has_crossed = self.measured_at < WARNING_PERCENT && percent >= WARNING_PERCENT;
+        let has_crossed = self.measured_at_percent < WARNING_PERCENT && percent >= WARNING_PERCENT;
         if percent < MEASURED_PERCENT {
-            (self.subtrees, self.measured_at) = (SubtreeSizes::default(), 0);
-        } else if has_crossed || percent.abs_diff(self.measured_at) >= STEP_PERCENT {
+            self.subtrees = SubtreeSizes::default();
+            self.measured_at_percent = 0;
+        } else if has_crossed || percent.abs_diff(self.measured_at_percent) >= STEP_PERCENT {
             self.measure_subtrees();
-            if percent >= WARNING_PERCENT && percent > self.measured_at {
+            if percent >= WARNING_PERCENT && percent > self.measured_at_percent {
                 let (subtree, subtree_bytes) = self.growing.clone().unzip();
                 Event::DataNearLimit {
                     percent,
@@ -130,13 +143,12 @@ impl MemoryWatch {
                 }
                 .report();
             }
-            self.measured_at = percent;
+            self.measured_at_percent = percent;
         }
-        (percent >= WARNING_PERCENT).then(|| Warning::DataNearLimit {
-            percent,
-            max: usage.data_max,
-            growing: self.growing.clone(),
-        })
+        if percent < WARNING_PERCENT {
+            return None;
+        }
+        Some(Warning::DataNearLimit { percent, max: usage.data_max, growing: self.growing.clone() })
     }
 
     fn measure_subtrees(&mut self) {
@@ -152,7 +164,10 @@ impl MemoryWatch {
     fn watch_warning(&mut self, usage: &MemoryUsage) -> Option<Warning> {
         let percent = percent(usage.watches, usage.watches_max);
         if percent < WARNING_PERCENT {
-            self.has_warned_of_watches &= percent >= WARNING_PERCENT - STEP_PERCENT;
+            // The margin keeps a value that hovers around the threshold from being logged again and again.
+            if percent < WARNING_PERCENT - STEP_PERCENT {
+                self.has_warned_of_watches = false;
+            }
             return None;
         }
         let (connection, paths) = {
@@ -160,8 +175,10 @@ impl MemoryWatch {
             let (watcher, _) = database.with_watches(WatchTable::worst_holder)?;
             (database.watcher(watcher)?, database.with_watches(|watches| watches.num_paths_of(watcher)))
         };
-        let (client, session) = (connection.address(), connection.lock().session());
-        if !std::mem::replace(&mut self.has_warned_of_watches, true) {
+        let client = connection.address();
+        let session = connection.lock().session();
+        if !self.has_warned_of_watches {
+            self.has_warned_of_watches = true;
             tracing::warn!(
                 target: LOG_TARGET,
                 percent, bytes = usage.watches, max = usage.watches_max, %client, %session, paths,
@@ -181,7 +198,7 @@ fn drop_deleted_namespaces(view: &ServerView) {
     }
 }
 
-/// The warning lasts until the znode is deleted.
+/// Warns of a znode that is running out of sequence numbers for its children. The warning lasts until the znode is deleted.
 fn sequence_warning(database: &Database) -> Option<Warning> {
     let path = database.overload().short_of_numbers.lock().clone()?;
     let number = database.tree().find(&path)?.stored_stat().cversion;

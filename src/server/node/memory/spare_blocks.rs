@@ -8,7 +8,7 @@ const BLOCKS_MAX: usize = 64;
 /// Requests need no larger blocks, and a tree frees its tables too rarely to reuse them.
 const BLOCK_BYTES_MAX: usize = 4 << 20;
 
-/// parking_lot's mutex allocates when it is contended.
+/// The spare blocks. The mutex is the standard library's, because parking_lot's allocates when it is contended.
 pub(crate) struct SpareBlocks(Mutex<SpareSlots>);
 
 struct SpareSlots {
@@ -51,7 +51,10 @@ impl SpareBlocks {
     pub(crate) fn keep(&self, block: *mut u8, layout: Layout) -> bool {
         let mut slots = self.slots();
         let fits = layout.size() <= BLOCK_BYTES_MAX && slots.bytes + layout.size() <= slots.bytes_max;
-        let Some(free) = slots.blocks.iter_mut().find(|slot| fits && slot.is_none()) else { return false };
+        if !fits {
+            return false;
+        }
+        let Some(free) = slots.blocks.iter_mut().find(|slot| slot.is_none()) else { return false };
         *free = Some(SpareBlock { address: block.expose_provenance(), layout, is_recent: true });
         slots.bytes += layout.size();
         true
@@ -70,9 +73,10 @@ impl SpareBlocks {
     pub(crate) fn take_unused(&self, mut free: impl FnMut(*mut u8, Layout)) {
         let mut slots = self.slots();
         for at in 0..BLOCKS_MAX {
-            if slots.blocks[at].as_mut().is_some_and(|block| !std::mem::take(&mut block.is_recent))
-                && let Some((block, layout)) = slots.take(at)
-            {
+            let Some(spare) = &mut slots.blocks[at] else { continue };
+            if spare.is_recent {
+                spare.is_recent = false;
+            } else if let Some((block, layout)) = slots.take(at) {
                 free(block, layout);
             }
         }
@@ -85,7 +89,8 @@ mod tests {
 
     #[test]
     fn blocks_are_kept_within_the_limit_and_for_one_period() {
-        let (spare, layout) = (SpareBlocks::new(), |bytes| Layout::from_size_align(bytes, 1).expect("valid"));
+        let spare = SpareBlocks::new();
+        let layout = |bytes| Layout::from_size_align(bytes, 1).expect("valid");
         spare.limit(1000);
         let keep = |bytes| spare.keep(with_exposed_provenance_mut(bytes), layout(bytes));
         assert_eq!([100, 300, 500, 200].map(keep), [true, true, true, false]);

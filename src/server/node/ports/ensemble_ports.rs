@@ -44,16 +44,17 @@ impl EnsemblePorts {
         threads: &Threads,
     ) -> Result<Option<Self>, ServerError> {
         let quorum_tls = tls_keys.quorum_tls(&settings.config.tls);
-        let (Some(settings), own) = (&settings.ensemble, &settings.config) else { return Ok(None) };
-        let membership = settings.config.membership.clone();
+        let Some(ensemble) = &settings.ensemble else { return Ok(None) };
+        let own = &settings.config;
+        let membership = ensemble.config.membership.clone();
         let addresses =
-            EnsembleAddresses::new(settings.me, own.quorum.listen_on_all, own.quorum.observer_master_port, membership);
+            EnsembleAddresses::new(ensemble.me, own.quorum.listen_on_all, own.quorum.observer_master_port, membership);
         let addresses = Arc::new(addresses.with_own_server(own.own_server_entry.clone()));
         let inputs: Arc<dyn PeerInputSink> = Arc::new(event_loop.clone());
-        let config = ElectionPortConfig { quorum_tls: quorum_tls.clone(), ..settings.election.clone() };
+        let config = ElectionPortConfig { quorum_tls: quorum_tls.clone(), ..ensemble.election.clone() };
         let open = ElectionPort::open(config, Arc::clone(&addresses), Arc::clone(&inputs));
         let election = threads.event_loop.block_on(open).map_err(ServerError::Election)?;
-        let config = QuorumPortConfig { tree: data.tree, quorum_tls, ..settings.quorum.clone() };
+        let config = QuorumPortConfig { tree: data.tree, quorum_tls, ..ensemble.quorum.clone() };
         let quorum = QuorumPort::new(
             config,
             addresses,
@@ -62,7 +63,7 @@ impl EnsemblePorts {
             Arc::clone(&data.snapshots.metrics),
             threads.event_loop.clone(),
         );
-        Ok(Some(Self { election, quorum, me: settings.me }))
+        Ok(Some(Self { election, quorum, me: ensemble.me }))
     }
 
     /// Adds the client ports.
@@ -139,36 +140,47 @@ struct OwnClientPort {
     number: Arc<AtomicI32>,
     /// `None` if the server has no client port.
     address: Option<String>,
+    /// The address of the TLS port, if it is open.
     secure: Arc<Reloadable<Option<HostPort>>>,
+    /// Whether the TLS port comes from the `server.N` entry, and not from `secureClientPort`.
     secure_can_move: bool,
 }
 
 impl OwnClientPort {
     fn change_secure_address(&self, address: HostPort) {
-        let (open, place) = (Option::clone(&self.secure.get()), address.listen());
+        let open = Option::clone(&self.secure.get());
+        let listen_address = address.listen();
         if !self.secure_can_move {
             if open.is_none_or(|open| open.port != address.port) {
                 tracing::warn!(
                     target: LOG_TARGET,
-                    address = place,
+                    address = listen_address,
                     "the TLS port of this server's entry stays closed; restart the server with a key store and without secureClientPort"
                 );
             }
-        } else if open.is_some_and(|open| open.listen() != place) {
-            tracing::info!(target: LOG_TARGET, address = place, "a reconfiguration moves the TLS port; existing connections stay open");
-            self.port.change_secure_address(place);
+        } else if open.is_some_and(|open| open.listen() != listen_address) {
+            tracing::info!(
+                target: LOG_TARGET,
+                address = listen_address,
+                "a reconfiguration moves the TLS port; existing connections stay open"
+            );
+            self.port.change_secure_address(listen_address);
             self.secure.set(Some(address));
         }
     }
 
     /// Existing connections stay open, as with Apache.
     fn change_address(&mut self, address: &HostPort) {
-        let place = address.listen();
-        if self.address.as_ref() != Some(&place) {
-            tracing::info!(target: LOG_TARGET, address = place, "a reconfiguration moves the client port; existing connections stay open");
-            self.port.change_address(place.clone());
+        let listen_address = address.listen();
+        if self.address.as_ref() != Some(&listen_address) {
+            tracing::info!(
+                target: LOG_TARGET,
+                address = listen_address,
+                "a reconfiguration moves the client port; existing connections stay open"
+            );
+            self.port.change_address(listen_address.clone());
             self.number.store(address.port.into(), Relaxed);
-            self.address = Some(place);
+            self.address = Some(listen_address);
         }
     }
 }

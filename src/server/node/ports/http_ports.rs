@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 
 use crate::client::admin::AdminUrl;
-use crate::config::{AdminConfig, HostPort, PrometheusConfig};
+use crate::config::{HostPort, PrometheusConfig};
 use crate::security::TlsMode;
 use crate::server::admin::{AdminServer, HttpError, MetricsServer, ServerView};
 use crate::server::node::backup::backups::ServerBackups;
@@ -26,20 +26,9 @@ impl HttpPorts {
     /// Opens the ports that the configuration asks for. If `admin.serverPort` is in use, a member of an ensemble starts
     /// without an admin server; a standalone server does not start, as with Apache.
     pub(crate) fn open(settings: &ServerSettings, tls_keys: &TlsKeys) -> Result<Self, ServerError> {
-        let metrics = Some(&settings.config.prometheus)
-            .filter(|it| it.enabled)
-            .map(|metrics| open_metrics(metrics, tls_keys))
-            .transpose();
-        let metrics = metrics.map_err(ServerError::Metrics)?.unwrap_or_default();
-        let open = |config: AdminConfig| {
-            let tls_mode = match &tls_keys.admin {
-                None => TlsMode::Plain,
-                Some(tls) if config.force_https => TlsMode::Secure(Arc::clone(tls)),
-                Some(tls) => TlsMode::Either(Arc::clone(tls)),
-            };
-            AdminServer::open(config, settings.config.snapshot_last_zxid, tls_mode, tls_keys.clients.clone())
-        };
-        let admin = match Some(settings.config.admin.clone()).filter(|it| it.enabled).map(open).transpose() {
+        let metrics = open_metrics(&settings.config.prometheus, tls_keys).map_err(ServerError::Metrics)?;
+        let admin = match open_admin(settings, tls_keys) {
+            Ok(admin) => admin,
             Err(error) if settings.ensemble.is_some() => {
                 tracing::warn!(
                     target: LOG_TARGET,
@@ -47,7 +36,7 @@ impl HttpPorts {
                 );
                 None
             }
-            admin => admin.map_err(ServerError::Admin)?,
+            Err(error) => return Err(ServerError::Admin(error)),
         };
         Ok(Self { admin, metrics })
     }
@@ -59,7 +48,9 @@ impl HttpPorts {
 
     /// See [`AdminServer::hold_requests`].
     pub(crate) fn hold_requests(&self) {
-        self.admin.iter().for_each(AdminServer::hold_requests);
+        if let Some(admin) = &self.admin {
+            admin.hold_requests();
+        }
     }
 
     /// Starts to answer requests.
@@ -76,11 +67,36 @@ impl HttpPorts {
 
 /// Opens one port for HTTP and one for HTTPS, or a single port for both if their addresses are equal.
 fn open_metrics(config: &PrometheusConfig, tls_keys: &TlsKeys) -> Result<Vec<MetricsServer>, HttpError> {
+    let mut servers = Vec::new();
+    if !config.enabled {
+        return Ok(servers);
+    }
     let address = |port| HostPort::new(config.host.as_deref(), port).listen();
     let is_shared = config.plain_port() == config.secure_port();
-    let http = config.plain_port().map(address).filter(|_| !is_shared).map(|address| (address, TlsMode::Plain));
-    let https = config.secure_port().map(address).zip(tls_keys.metrics.clone());
-    let https =
-        https.map(|(address, tls)| (address, if is_shared { TlsMode::Either(tls) } else { TlsMode::Secure(tls) }));
-    http.into_iter().chain(https).map(|(address, tls_mode)| MetricsServer::open(address, tls_mode)).collect()
+    if !is_shared && let Some(port) = config.plain_port() {
+        servers.push(MetricsServer::open(address(port), TlsMode::Plain)?);
+    }
+    if let Some(port) = config.secure_port()
+        && let Some(tls) = tls_keys.metrics.clone()
+    {
+        let tls_mode = if is_shared { TlsMode::Either(tls) } else { TlsMode::Secure(tls) };
+        servers.push(MetricsServer::open(address(port), tls_mode)?);
+    }
+    Ok(servers)
+}
+
+/// Returns `None` if the admin server is disabled.
+fn open_admin(settings: &ServerSettings, tls_keys: &TlsKeys) -> Result<Option<AdminServer>, HttpError> {
+    let config = &settings.config.admin;
+    if !config.enabled {
+        return Ok(None);
+    }
+    let tls_mode = match &tls_keys.admin {
+        None => TlsMode::Plain,
+        Some(tls) if config.force_https => TlsMode::Secure(Arc::clone(tls)),
+        Some(tls) => TlsMode::Either(Arc::clone(tls)),
+    };
+    let server =
+        AdminServer::open(config.clone(), settings.config.snapshot_last_zxid, tls_mode, tls_keys.clients.clone())?;
+    Ok(Some(server))
 }

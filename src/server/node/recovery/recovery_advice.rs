@@ -11,8 +11,9 @@ use crate::server::node::config::settings::ServerSettings;
 #[must_use]
 pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> String {
     let absolute = |dir: &Path| std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    let dirs = Dirs { data: absolute(&settings.config.data_dir), logs: absolute(settings.config.log_dir()) };
     let is_member = settings.ensemble.is_some();
+    let advisor =
+        Advisor { data: absolute(&settings.config.data_dir), logs: absolute(settings.config.log_dir()), is_member };
     match error {
         RecoveryError::Io(_) => "check that the server has permission to read and write there".to_owned(),
         RecoveryError::Log(LogError { file, offset, fault }) => match fault {
@@ -21,10 +22,10 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
             }
             LogFault::Length { .. } => format!(
                 "if jute.maxbuffer was lowered, raise it again; otherwise the log is damaged: {}",
-                dirs.repair(is_member, file, *offset)
+                advisor.for_damaged_log(file, *offset)
             ),
             LogFault::Gap { .. } => {
-                format!("a log file or a snapshot was lost: {}", dirs.repair(is_member, file, *offset))
+                format!("a log file or a snapshot was lost: {}", advisor.for_damaged_log(file, *offset))
             }
             LogFault::Header { .. }
             | LogFault::Checksum { .. }
@@ -32,46 +33,53 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
             | LogFault::Incomplete
             | LogFault::Hole
             | LogFault::Record(_)
-            | LogFault::Order { .. } => dirs.repair(is_member, file, *offset),
+            | LogFault::Order { .. } => advisor.for_damaged_log(file, *offset),
         },
-        RecoveryError::Apply { file, offset, .. } => dirs.repair(is_member, file, *offset),
+        RecoveryError::Apply { file, offset, .. } => advisor.for_damaged_log(file, *offset),
         RecoveryError::RepairUnfinished => format!(
             "add the server.N entries again, so that a leader can send the database; or restore the files from a backup, and \
              create an empty file {}",
-            dirs.marker()
+            advisor.initialize_file()
         ),
         RecoveryError::Missing(_) => format!(
             "check that the right directories are mounted, and that dataDir and dataLogDir point to them: they are set to \
              {} and {}; or restore the missing files from a backup. To continue and lose these transactions permanently, \
              create an empty file {} and start again",
-            dirs.data.display(),
-            dirs.logs.display(),
-            dirs.marker()
+            advisor.data.display(),
+            advisor.logs.display(),
+            advisor.initialize_file()
         ),
         RecoveryError::LogWithoutSnapshot { .. } => format!(
             "if you have just upgraded from ZooKeeper 3.4, start once with zookeeper.snapshot.trust.empty=true; otherwise {}",
-            if is_member { dirs.copy() } else { "restore the snapshots from a backup".to_owned() }
+            if is_member { advisor.copy_from_leader() } else { "restore the snapshots from a backup".to_owned() }
         ),
-        RecoveryError::LostWithSnapshot { .. } | RecoveryError::NoGoodSnapshot { .. } if is_member => dirs.copy(),
+        RecoveryError::LostWithSnapshot { .. } | RecoveryError::NoGoodSnapshot { .. } if is_member => {
+            advisor.copy_from_leader()
+        }
         RecoveryError::LostWithSnapshot { .. } | RecoveryError::NoGoodSnapshot { .. } => {
             "restore a snapshot from a backup: a standalone server has no other copy of its data".to_owned()
         }
     }
 }
 
-struct Dirs {
+/// What the advice depends on.
+struct Advisor {
+    /// `dataDir`.
     data: PathBuf,
+    /// `dataLogDir`.
     logs: PathBuf,
+    is_member: bool,
 }
 
-impl Dirs {
-    fn marker(&self) -> String {
+impl Advisor {
+    fn initialize_file(&self) -> String {
         self.data.join("initialize").display().to_string()
     }
 
     /// Advice for a member of an ensemble. Without files and with `db.autocreate=false` it does not vote until it has all data.
-    fn copy(&self) -> String {
-        let (snapshots, logs) = (self.data.join("version-2"), self.logs.join("version-2"));
+    fn copy_from_leader(&self) -> String {
+        let snapshots = self.data.join("version-2");
+        let logs = self.logs.join("version-2");
         format!(
             "restore the files from a backup; or move all snapshot.* out of {} and all log.* out of {}, and start once with \
              db.autocreate=false: then this server copies everything from the leader, and does not vote until it has finished",
@@ -81,9 +89,9 @@ impl Dirs {
     }
 
     /// Advice for a log file that is damaged at `offset`, or that lacks txns before it.
-    fn repair(&self, is_member: bool, file: &str, offset: u64) -> String {
-        if is_member {
-            return self.copy();
+    fn for_damaged_log(&self, file: &str, offset: u64) -> String {
+        if self.is_member {
+            return self.copy_from_leader();
         }
         let dir = self.logs.join("version-2");
         format!(
@@ -92,7 +100,7 @@ impl Dirs {
              away, create an empty file {}, and start again",
             dir.display(),
             dir.join(file).display(),
-            self.marker()
+            self.initialize_file()
         )
     }
 }
@@ -127,7 +135,8 @@ mod tests {
             RecoveryError::LogWithoutSnapshot { log: "log.5".to_owned() },
         ];
         for error in errors {
-            let (alone, member) = (recovery_advice(&error, &alone), recovery_advice(&error, &member));
+            let alone = recovery_advice(&error, &alone);
+            let member = recovery_advice(&error, &member);
             assert!(
                 member.contains("copies everything from the leader") && member.contains("/logs/version-2"),
                 "{member}"

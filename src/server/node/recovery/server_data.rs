@@ -72,7 +72,7 @@ impl ServerData {
         let tree = settings.tree_options(hash_seed);
         let repairs = RepairHistory::load(&*disk).map_err(ServerError::Snapshot)?;
         let may_repair = may_repair(settings, &repairs, now);
-        let (mut database, history, recovered, damage) = load(settings, &disk, tree, metrics, may_repair)?;
+        let Loaded { mut database, history, recovered, damage } = load(settings, &disk, tree, metrics, may_repair)?;
         database.set_metrics(metrics);
         database.set_limits(settings.database_limits());
         database.audit_as(&user_name());
@@ -87,16 +87,7 @@ impl ServerData {
             metrics: Arc::clone(metrics),
             last_logged: Arc::clone(&last_logged),
         };
-        match recovered.origin {
-            DatabaseOrigin::New => {
-                snapshots.write_now(Zxid::ZERO).map_err(ServerError::Snapshot)?;
-                remove_initialize_marker(&*disk)?;
-            }
-            DatabaseOrigin::TrustedLogs => {
-                snapshots.write_now(recovered.last_zxid).map_err(ServerError::Snapshot)?;
-            }
-            DatabaseOrigin::Snapshot(..) | DatabaseOrigin::Lost => {}
-        }
+        write_first_snapshot(&snapshots, &recovered)?;
         if damage.is_none() {
             last_logged.note_durable(recovered.last_zxid);
             last_logged.write();
@@ -110,7 +101,9 @@ impl ServerData {
             (None, None) => standalone_epochs(&*disk, recovered.last_zxid),
         };
         let (committed, record) = read_restart_files(&*disk, epochs.accepted).map_err(ServerError::Snapshot)?;
-        metrics.repair.damage_found.fetch_add(record.is_none().into(), Relaxed);
+        if record.is_none() {
+            metrics.repair.damage_found.fetch_add(1, Relaxed);
+        }
         if settings.ensemble.is_none() {
             warn_of_member_data(epochs, recovered.last_zxid, record.as_ref());
         }
@@ -124,32 +117,45 @@ impl ServerData {
             record,
         };
         // A zxid that damage has raised must not keep the file from being written.
-        let committed_zxid = CommittedZxidFile::start(
-            disk.snapshot_dir().to_owned(),
-            committed.min(recovered.last_zxid).max(Zxid::ZERO),
-        )?;
+        let written = committed.min(recovered.last_zxid).max(Zxid::ZERO);
+        let committed_zxid = CommittedZxidFile::start(disk.snapshot_dir().to_owned(), written)?;
         let repair = RepairState { is_enabled: settings.config.self_repair, history: repairs, damage, committed };
-        Ok((
-            Self {
-                disk,
-                tree,
-                database,
-                snapshots,
-                last_logged,
-                log_index: Arc::default(),
-                kept: Arc::default(),
-                needed: Arc::new(NeededFiles::new(recovered.last_zxid)),
-                committed_zxid,
-            },
-            state,
-            repair,
-        ))
+        let data = Self {
+            disk,
+            tree,
+            database,
+            snapshots,
+            last_logged,
+            log_index: Arc::default(),
+            kept: Arc::default(),
+            needed: Arc::new(NeededFiles::new(recovered.last_zxid)),
+            committed_zxid,
+        };
+        Ok((data, state, repair))
     }
+}
+
+/// Writes a snapshot if the database was not loaded from one.
+fn write_first_snapshot(snapshots: &SnapshotTask, recovered: &Recovered) -> Result<(), ServerError> {
+    match recovered.origin {
+        DatabaseOrigin::New => {
+            snapshots.write_now(Zxid::ZERO).map_err(ServerError::Snapshot)?;
+            remove_initialize_marker(&*snapshots.disk)?;
+        }
+        DatabaseOrigin::TrustedLogs => {
+            snapshots.write_now(recovered.last_zxid).map_err(ServerError::Snapshot)?;
+        }
+        DatabaseOrigin::Snapshot(..) | DatabaseOrigin::Lost => {}
+    }
+    Ok(())
 }
 
 /// Whether a server with damaged files may wait for a leader's database: only if the others can elect a leader without it.
 fn may_repair(settings: &ServerSettings, repairs: &RepairHistory, now: Now) -> bool {
-    let Some(ensemble) = settings.ensemble.as_ref().filter(|_| settings.config.self_repair) else { return false };
+    let Some(ensemble) = &settings.ensemble else { return false };
+    if !settings.config.self_repair {
+        return false;
+    }
     if !repairs.allows(RepairCause::Files, now.wall) {
         tracing::warn!(
             target: LOG_TARGET,
@@ -164,10 +170,11 @@ fn may_repair(settings: &ServerSettings, repairs: &RepairHistory, now: Now) -> b
 
 /// Warns if a standalone server starts on data that a member of an ensemble has used last. That may be intended, with a copy.
 fn warn_of_member_data(epochs: Epochs, last: Zxid, record: Option<&EnsembleRecord>) {
-    let is_last =
-        |record: &&EnsembleRecord| record.epochs.starts().last().is_some_and(|start| start.epoch == last.epoch());
-    let has_forked = record.filter(is_last).is_some_and(|record| record.epochs.is_standalone(last.epoch()));
-    if epochs.current > 0 && !is_epoch_of_restore(epochs.current) && !has_forked {
+    let has_diverged = record.is_some_and(|record| {
+        let is_latest_epoch = record.epochs.starts().last().is_some_and(|start| start.epoch == last.epoch());
+        is_latest_epoch && record.epochs.is_standalone(last.epoch())
+    });
+    if epochs.current > 0 && !is_epoch_of_restore(epochs.current) && !has_diverged {
         tracing::warn!(
             target: LOG_TARGET,
             epoch = epochs.current,
@@ -185,6 +192,16 @@ fn warn_of_misnamed_files(disk: &RealDisk) {
     }
 }
 
+/// What [`load`] has read from disk.
+struct Loaded {
+    database: Database,
+    /// The last txns, which are kept in memory for learners.
+    history: Vec<LoggedTxn>,
+    recovered: Recovered,
+    /// Set if the files are damaged, and the server waits for a leader's database.
+    damage: Option<Damage>,
+}
+
 /// Loads the newest snapshot that is good, and applies the txns of the log after it.
 fn load(
     settings: &ServerSettings,
@@ -192,7 +209,7 @@ fn load(
     options: TreeOptions,
     metrics: &Metrics,
     may_repair: bool,
-) -> Result<(Database, Vec<LoggedTxn>, Recovered, Option<Damage>), ServerError> {
+) -> Result<Loaded, ServerError> {
     let began = Instant::now();
     let mut loader = DatabaseLoader::new(options, settings.history_txns()).keep_at_most(settings.budget.history);
     let (recovered, damage, snapshot_took) = load_database_timed(disk, &settings.recovery, may_repair, &mut loader)
@@ -206,7 +223,8 @@ fn load(
     }
     let damaged = recovered.notes.iter().filter(|note| note.is_damage()).count() + usize::from(damage.is_some());
     metrics.repair.damage_found.fetch_add(damaged as u64, Relaxed);
-    let (took_ms, snapshot_ms) = (millis(began.elapsed()), millis(snapshot_took));
+    let took_ms = millis(began.elapsed());
+    let snapshot_ms = millis(snapshot_took);
     metrics.sample(BasicSummary::dbinittime, took_ms);
     metrics.sample(BasicSummary::startup_snap_load_time, snapshot_ms);
     metrics.sample(BasicSummary::startup_txns_loaded, recovered.replayed);
@@ -220,5 +238,5 @@ fn load(
         ms: took_ms,
     }
     .report();
-    Ok((database, history, recovered, damage))
+    Ok(Loaded { database, history, recovered, damage })
 }
