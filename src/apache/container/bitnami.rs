@@ -198,15 +198,7 @@ pub(super) fn container_config(variables: &Variables, tag: Tag) -> Result<Contai
             .ok_or_else(|| format!("ZOO_MIN_SERVER_ID: expected {}, found {text}", Sid::VALID))
     });
     let client_lines = if port.is_none() { client_lines(&lines.0)? } else { Vec::new() };
-    Ok(ContainerConfig {
-        lines: lines.0,
-        my_id,
-        first_id: first_id.transpose()?,
-        client_lines,
-        logins,
-        warnings,
-        ..ContainerConfig::default()
-    })
+    Ok(ContainerConfig { lines: lines.0, my_id, first_id: first_id.transpose()?, client_lines, logins, warnings })
 }
 
 /// The key of zoo.cfg for the rest of a variable's name. Some keys have underscores of their own.
