@@ -137,7 +137,7 @@ impl ConnectionIo {
         }
         if !is_all_sent && self.must_close(cx) {
             self.intake = Intake::default();
-            let is_over = self.connection.lock().is_cut() || self.last_output_timed_out(cx);
+            let is_over = self.connection.lock().is_aborted() || self.last_output_timed_out(cx);
             return if is_over { Poll::Ready(Ok(StepResult::Closed)) } else { Poll::Pending };
         }
         let readable = if !self.is_protocol_client {
@@ -197,12 +197,12 @@ impl ConnectionIo {
             }
             return;
         }
-        let (mut memory, is_cut) = {
+        let (mut memory, is_aborted) = {
             let state = self.connection.lock();
-            (state.unsent_memory(), state.is_cut())
+            (state.unsent_memory(), state.is_aborted())
         };
         memory.own += self.output.len();
-        if !is_cut && (self.is_in_unread_total || memory.bytes() >= UNREAD_COUNTED_BYTES_MIN) {
+        if !is_aborted && (self.is_in_unread_total || memory.bytes() >= UNREAD_COUNTED_BYTES_MIN) {
             self.is_in_unread_total = true;
             let mut wake = Vec::new();
             unread.set(&self.connection, memory, std::mem::take(&mut self.has_sent), &mut wake);

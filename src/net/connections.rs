@@ -64,9 +64,9 @@ struct ConnectionTable {
     /// Connections that may not have asked for a session yet, the oldest first, with the time they were accepted.
     newcomers: VecDeque<(Instant, ConnectionId)>,
     per_address: HashMap<(ClientPortKind, IpAddr), AddressUse>,
-    /// Connections above the limits, with the time they were accepted. They can only take the seat of another: see
-    /// [`Connections::seat`].
-    surplus: HashMap<ConnectionId, (Instant, SeatLimits)>,
+    /// Connections above the limits, with the time they were accepted. They can only replace another: see
+    /// [`Connections::admit_surplus`].
+    surplus: HashMap<ConnectionId, (Instant, ConnectionLimits)>,
     /// Only for the clients that have a certificate. It is not in `ClientConnection`, so that other clients do not pay for it.
     certificates: HashMap<ConnectionId, CertificateValidity>,
 }
@@ -83,7 +83,8 @@ pub struct CertificateValidity {
 /// The connections from one address to one port.
 #[derive(Debug)]
 struct AddressUse {
-    seated: usize,
+    /// Connections within the limits.
+    regular: usize,
     surplus: usize,
     /// What all of them start with.
     identities: Identities,
@@ -91,20 +92,20 @@ struct AddressUse {
 
 /// `maxClientCnxns` and `maxCnxns`.
 #[derive(Clone, Copy, Debug, Default)]
-struct SeatLimits {
+struct ConnectionLimits {
     per_address: Option<usize>,
     total: Option<usize>,
 }
 
 impl ConnectionTable {
-    fn has_seat(&self, from: (ClientPortKind, IpAddr), limits: SeatLimits) -> bool {
-        limits.per_address.is_none_or(|max| self.per_address.get(&from).map_or(0, |used| used.seated) < max)
+    fn has_room(&self, from: (ClientPortKind, IpAddr), limits: ConnectionLimits) -> bool {
+        limits.per_address.is_none_or(|max| self.per_address.get(&from).map_or(0, |used| used.regular) < max)
             && limits.total.is_none_or(|max| self.connections.len() - self.surplus.len() < max)
     }
 }
 
 impl Connections {
-    /// Adds a new connection. Above the `limits`, an address may have as many surplus connections as seated ones, or a few; then `None`.
+    /// Adds a new connection. Above the `limits`, an address may have as many surplus connections as regular ones, or a few; then `None`.
     pub fn admit(
         &self,
         limits: Option<&Config>,
@@ -113,30 +114,30 @@ impl Connections {
         statistics: &Arc<ServerStatistics>,
     ) -> Option<Arc<ClientConnection>> {
         let mut table = self.table.lock();
-        let limits =
-            limits.map(|it| SeatLimits { per_address: it.connections_per_address_max, total: it.connections_max });
+        let limits = limits
+            .map(|it| ConnectionLimits { per_address: it.connections_per_address_max, total: it.connections_max });
         let (from, limits) = ((port, address.ip()), limits.unwrap_or_default());
-        let has_seat = table.has_seat(from, limits);
-        let (seated, surplus) = table.per_address.get(&from).map_or((0, 0), |used| (used.seated, used.surplus));
-        let may_wait = surplus < seated || table.surplus.len() < FEW_SURPLUS.0 && surplus < FEW_SURPLUS.1;
-        if !has_seat && (address.port() == 0 || !may_wait) {
+        let has_room = table.has_room(from, limits);
+        let (regular, surplus) = table.per_address.get(&from).map_or((0, 0), |used| (used.regular, used.surplus));
+        let may_wait = surplus < regular || table.surplus.len() < FEW_SURPLUS.0 && surplus < FEW_SURPLUS.1;
+        if !has_room && (address.port() == 0 || !may_wait) {
             drop(table);
             self.reject(address, limits);
             return None;
         }
         let id = ConnectionId(self.next_id.fetch_add(1, Relaxed));
-        let unused = || AddressUse { seated: 0, surplus: 0, identities: [Identity::ip(address.ip())].into() };
+        let unused = || AddressUse { regular: 0, surplus: 0, identities: [Identity::ip(address.ip())].into() };
         let used = table.per_address.entry(from).or_insert_with(unused);
-        *if has_seat { &mut used.seated } else { &mut used.surplus } += 1;
+        *if has_room { &mut used.regular } else { &mut used.surplus } += 1;
         let connection =
             ClientConnection::of(Arc::clone(&used.identities), id, address, port, now.wall, Arc::clone(statistics));
-        table.surplus.extend((!has_seat).then_some((id, (now.instant, limits))));
+        table.surplus.extend((!has_room).then_some((id, (now.instant, limits))));
         table.connections.insert(Arc::clone(&connection));
         table.newcomers.push_back((now.instant, id));
         Some(connection)
     }
 
-    fn reject(&self, client: SocketAddr, limits: SeatLimits) {
+    fn reject(&self, client: SocketAddr, limits: ConnectionLimits) {
         self.rejected.fetch_add(1, Relaxed);
         tracing::warn!(
             target: "zkd::net::accepted", %client, per_address_max = limits.per_address.unwrap_or(0), total_max = limits.total.unwrap_or(0),
@@ -163,10 +164,16 @@ impl Connections {
         self.table.lock().surplus.contains_key(&connection)
     }
 
-    /// Seats a surplus connection whose connect request resumes a session. When a NAT forgets its connections, they stay open here.
+    /// Admits a surplus connection whose connect request resumes a session. When a NAT forgets its connections, they stay open here.
     /// So it replaces the session's old connection from its address, or else one that has missed its ping. The caller must not
     /// hold the lock of any connection.
-    pub(super) fn seat(&self, new: &ClientConnection, database: &Database, frame: &[u8], now: Instant) -> bool {
+    pub(super) fn admit_surplus(
+        &self,
+        new: &ClientConnection,
+        database: &Database,
+        frame: &[u8],
+        now: Instant,
+    ) -> bool {
         let Ok((_, ConnectRequest { session, password, .. })) = ConnectRequest::decode(frame) else { return false };
         if session == SessionId::NONE || !database.auth().is_session_password(session, password.unwrap_or_default()) {
             return false;
@@ -185,23 +192,23 @@ impl Connections {
         let neighbours: Vec<_> = self.table.lock().connections.iter().filter(is_neighbour).cloned().collect();
         let mut replaceable: Vec<_> = neighbours.iter().filter_map(|old| Some((overdue(old)?, old))).collect();
         replaceable.sort_unstable_by_key(|(overdue, _)| *overdue);
-        while !self.take_free_seat(new) {
+        while !self.admit_if_room(new) {
             let Some((_, old)) = replaceable.pop() else { return false };
             tracing::debug!(client = %new.address(), old = %old.address(), %session, "a resumed session replaces a connection");
-            old.interrupt(ConnectionState::cut);
+            old.interrupt(ConnectionState::abort);
             self.remove(old);
         }
         true
     }
 
-    fn take_free_seat(&self, new: &ClientConnection) -> bool {
+    fn admit_if_room(&self, new: &ClientConnection) -> bool {
         let (mut table, from) = (self.table.lock(), (new.port_kind, new.address().ip()));
-        let has_seat = table.surplus.get(&new.id).is_some_and(|(_, limits)| table.has_seat(from, *limits));
-        if let Some(used) = table.per_address.get_mut(&from).filter(|_| has_seat) {
-            (used.seated, used.surplus) = (used.seated + 1, used.surplus - 1);
+        let has_room = table.surplus.get(&new.id).is_some_and(|(_, limits)| table.has_room(from, *limits));
+        if let Some(used) = table.per_address.get_mut(&from).filter(|_| has_room) {
+            (used.regular, used.surplus) = (used.regular + 1, used.surplus - 1);
             table.surplus.remove(&new.id);
         }
-        has_seat
+        has_room
     }
 
     /// Removes a connection that has ended.
@@ -214,8 +221,8 @@ impl Connections {
         table.certificates.remove(&connection.id);
         let surplus = table.surplus.remove(&connection.id);
         if let Some(used) = table.per_address.get_mut(&from) {
-            *if surplus.is_some() { &mut used.surplus } else { &mut used.seated } -= 1;
-            if used.seated + used.surplus == 0 {
+            *if surplus.is_some() { &mut used.surplus } else { &mut used.regular } -= 1;
+            if used.regular + used.surplus == 0 {
                 table.per_address.remove(&from);
             }
         }
@@ -280,22 +287,22 @@ impl Connections {
             connection.interrupt(|state| {
                 let is_new = state.phase() == ConnectionPhase::New;
                 self.sessionless_expired.fetch_add(is_new.into(), Relaxed);
-                if is_new { state.cut() } else { None }
+                if is_new { state.abort() } else { None }
             });
         }
     }
 
     /// Closes the connections with such identities at once.
-    pub fn cut_if(&self, is_evicted: impl Fn(&[Identity]) -> bool) {
+    pub fn abort_if(&self, is_evicted: impl Fn(&[Identity]) -> bool) {
         for connection in self.all() {
-            connection.interrupt(|state| if is_evicted(state.identities()) { state.cut() } else { None });
+            connection.interrupt(|state| if is_evicted(state.identities()) { state.abort() } else { None });
         }
     }
 
     /// Closes all connections: the server stops.
     pub fn close_all(&self) {
         for connection in self.all() {
-            connection.interrupt(|state| if state.is_held() { state.cut() } else { state.close() });
+            connection.interrupt(|state| if state.is_held() { state.abort() } else { state.close_after_sending() });
         }
     }
 }

@@ -310,7 +310,7 @@ impl ElectionShared {
                 Err(error) => {
                     tracing::debug!(sid = sid.0, %error, "cannot connect to the election port of a server");
                     if !is_connected {
-                        shared.inputs.send(Input::Reachable(sid, false));
+                        shared.inputs.send(Input::Reachable { server: sid, is_reachable: false });
                     }
                 }
             }
@@ -356,7 +356,7 @@ impl ElectionShared {
             self.runtime.spawn(cache_addresses(host));
         }
         let task = self.runtime.spawn(async move {
-            shared.inputs.send(Input::Reachable(sid, true));
+            shared.inputs.send(Input::Reachable { server: sid, is_reachable: true });
             let ended = shared.exchange_messages(sid, stream, &received, &woken).await;
             let mut servers = shared.servers.lock();
             let server = servers.entry(sid).or_default();
@@ -430,7 +430,7 @@ impl ElectionShared {
     fn connection_lost(self: &Arc<Self>, sid: Sid, server: &mut RemoteServer, error: &io::Error) {
         tracing::debug!(sid = sid.0, %error, "the election connection to a server has ended");
         server.disconnect();
-        self.inputs.send(Input::Reachable(sid, false));
+        self.inputs.send(Input::Reachable { server: sid, is_reachable: false });
         self.carry_out(server.link.lost(is_network_failure(error.kind())), sid, server);
     }
 }

@@ -224,7 +224,7 @@ impl QuorumPort {
 
     /// Sends the whole database to a learner.
     pub fn send_snapshot_to_learner(&mut self, link: LinkId, start: SnapshotStart) {
-        let walk = start.walk;
+        let snapshot = start.snapshot;
         let is_queued = match self.learners.links.lock().get(&link) {
             Some(learner) => {
                 let paces_writes = learner.is_follower() && self.pacing.begin(link);
@@ -234,7 +234,7 @@ impl QuorumPort {
             None => false,
         };
         if !is_queued {
-            self.inputs.send(Input::SnapshotSent { snapshot: walk, is_complete: false });
+            self.inputs.send(Input::SnapshotSent { snapshot, is_complete: false });
         }
     }
 

@@ -34,7 +34,7 @@ pub(super) fn load_database(disk: &dyn Disk, position: &LogPosition) -> anyhow::
     {
         refuse_missing(disk, until, &read)?;
     }
-    let (_, wrong) = loader.digests();
+    let wrong = loader.digests().mismatches;
     if wrong > 0 && read.replayed == 0 {
         // Apache's snapshots are fuzzy: it keeps applying writes while it takes one. Only the log after it, which is missing
         // here, makes it consistent.

@@ -248,9 +248,9 @@ fn others_are_never_refused_a_watch_and_the_largest_holder_makes_room() {
     let (mut server, leaking) = with_watch_leak();
     let mut other = connect(&mut server);
     assert_eq!(watch(&server, &mut other, paths(5000..5490)), 490);
-    assert!(!leaking.connection.lock().is_cut());
+    assert!(!leaking.connection.lock().is_aborted());
     assert_eq!(watch(&server, &mut other, paths(6000..7000)), 1000);
-    assert!(leaking.connection.lock().is_cut());
+    assert!(leaking.connection.lock().is_aborted());
     assert_eq!(server.database.read().with_watches(|watches| watches.len()), 1490);
 }
 
@@ -289,7 +289,8 @@ fn a_leak_in_many_instances_is_not_blamed_on_a_cache() {
             }
         }
         assert!(
-            instances.iter().any(|instance| instance.connection.lock().is_cut()) && !cache.connection.lock().is_cut()
+            instances.iter().any(|instance| instance.connection.lock().is_aborted())
+                && !cache.connection.lock().is_aborted()
         );
         assert_eq!(watch(&server, &mut cache, paths(9000..9010)), 10, "it may also wait for a few znodes");
     }

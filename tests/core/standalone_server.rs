@@ -172,12 +172,12 @@ fn a_late_write_on_an_old_connection_is_refused_even_after_the_new_one_is_closed
 fn with_a_full_disk_writes_fail_without_a_zxid_and_reads_succeed() {
     let (mut server, mut client) = with_znode();
     let before = server.database.read().last_zxid();
-    server.give(Input::DiskFull(true));
+    server.give(Input::DiskFull { is_full: true });
     client.write(&mut server, OpCode::SET_DATA, &set("/z", "1"));
     client.send(&server, OpCode::GET_DATA, &get("/z", false));
     let frames = client.frames();
     assert_eq!((frames[0].1, data(&frames[1])), (ErrorCode::SYSTEM_ERROR, "0"));
-    server.give(Input::DiskFull(false));
+    server.give(Input::DiskFull { is_full: false });
     client.write(&mut server, OpCode::SET_DATA, &set("/z", "2"));
     server.flush();
     assert_eq!(client.frames()[0].1, ErrorCode::OK);
@@ -190,7 +190,7 @@ fn a_write_that_waits_for_disk_space_delays_only_its_own_session() {
     let mut other = server.connect();
     other.frames_of_connect();
     client.write(&mut server, OpCode::SET_DATA, &set("/z", "1"));
-    server.give(Input::DiskFull(true));
+    server.give(Input::DiskFull { is_full: true });
     other.write(&mut server, OpCode::SYNC, &get("/z", false)[..6]);
     assert_eq!(other.frames()[0].1, ErrorCode::OK);
     let (session, timeout_ms) = (client.session(), 4000);
@@ -199,7 +199,7 @@ fn a_write_that_waits_for_disk_space_delays_only_its_own_session() {
     back.frames_of_connect();
     back.send(&server, OpCode::GET_DATA, &get("/z", false));
     assert!(back.frames().is_empty(), "the client would conclude that its write has failed");
-    server.give(Input::DiskFull(false));
+    server.give(Input::DiskFull { is_full: false });
     server.flush();
     assert_eq!(data(&back.frames()[0]), "1");
 }
@@ -210,7 +210,7 @@ fn with_a_full_disk_new_writes_fail_at_once_and_accepted_writes_are_kept() {
     let mut other = server.connect();
     other.frames_of_connect();
     client.write(&mut server, OpCode::SET_DATA, &set("/z", "taken"));
-    server.give(Input::DiskFull(true));
+    server.give(Input::DiskFull { is_full: true });
     client.write(&mut server, OpCode::SET_DATA, &set("/z", "refused"));
     other.write(&mut server, OpCode::SET_DATA, &set("/z", "refused"));
     assert_eq!(other.frames()[0].1, ErrorCode::SYSTEM_ERROR);
@@ -224,13 +224,13 @@ fn with_a_full_disk_new_writes_fail_at_once_and_accepted_writes_are_kept() {
 fn with_a_full_disk_no_session_expires_and_the_server_can_stop() {
     let (mut server, mut client) = with_znode();
     client.write(&mut server, OpCode::SET_DATA, &set("/z", "taken"));
-    server.give(Input::DiskFull(true));
+    server.give(Input::DiskFull { is_full: true });
     assert_eq!(server.peer.next_deadline(), None, "nothing can expire, so nothing is due");
     server.now.instant = Instant::from_millis(60_000);
     server.give(Input::Tick);
     assert_eq!(server.peer.sessions().map(zkd_core::database::session::Sessions::len), Some(1));
     assert!(server.peer.is_idle(server.now), "a stopping server does not wait for disk space");
-    server.give(Input::DiskFull(false));
+    server.give(Input::DiskFull { is_full: false });
     assert!(server.peer.next_deadline().is_some());
 }
 
@@ -275,7 +275,7 @@ fn a_requested_snapshot_has_the_last_zxid_and_runs_alone() {
     let start = server.peer.begin_snapshot().expect("nothing else is under way");
     assert_eq!(start.zxid, server.database.read().last_zxid());
     assert!(server.peer.begin_snapshot().is_none(), "one at a time");
-    server.give(Input::SnapshotWritten(start.walk, Some(Durable::after_flush(start.zxid))));
+    server.give(Input::SnapshotWritten { snapshot: start.snapshot, durable: Some(Durable::after_flush(start.zxid)) });
     assert!(server.peer.begin_snapshot().is_some());
 }
 

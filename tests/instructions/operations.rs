@@ -165,7 +165,7 @@ fn prepare(times: u64) {
     let requester = Requester { session: state.session(), cxid: 1, identities: state.identities(), is_local: false };
     let body = set("/z/0");
     for _ in 0..times {
-        match prepare.request(server.now, database.tree(), requester, (OpCode::SET_DATA, black_box(&body))) {
+        match prepare.request(server.now, database.tree(), requester, OpCode::SET_DATA, black_box(&body)) {
             Prepared::Txn { zxid, body, .. } => {
                 black_box(body);
                 prepare.applied(zxid);
@@ -198,7 +198,7 @@ fn set_record(server: &Server, client: &Client) -> Bytes {
     let database = server.database.read();
     let state = client.connection.lock();
     let requester = Requester { session: state.session(), cxid: 1, identities: state.identities(), is_local: false };
-    match preparing(server).request(server.now, database.tree(), requester, (OpCode::SET_DATA, &set("/z/0"))) {
+    match preparing(server).request(server.now, database.tree(), requester, OpCode::SET_DATA, &set("/z/0")) {
         Prepared::Txn { body, .. } => body,
         other => panic!("{other:?}"),
     }

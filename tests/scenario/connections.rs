@@ -93,12 +93,12 @@ impl World {
             return;
         }
         if !self.is_up(to) || self.is_cut(node, to) {
-            self.give(node, Input::Reachable(Sid(to), false));
+            self.give(node, Input::Reachable { server: Sid(to), is_reachable: false });
             return;
         }
         self.connected_for_elections.insert(pair(node, to));
         for (a, b) in [(node, to), (to, node)] {
-            self.give(a, Input::Reachable(Sid(b), true));
+            self.give(a, Input::Reachable { server: Sid(b), is_reachable: true });
             // Apache servers repeat their last vote; zkd sends its current one.
             if let Some(last) = self.notified.get(&(a, b)).filter(|_| self.scripted_peers.contains_key(&a)).cloned() {
                 self.post(a, b, Message::Notification(last));
@@ -187,7 +187,7 @@ impl World {
         let others: Vec<Node> = all.copied().filter(|other| *other != node).collect();
         for other in others {
             if self.connected_for_elections.remove(&pair(node, other)) {
-                self.give(other, Input::Reachable(Sid(node), false));
+                self.give(other, Input::Reachable { server: Sid(node), is_reachable: false });
             }
         }
     }

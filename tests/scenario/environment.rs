@@ -50,7 +50,7 @@ impl Environment for World {
 
     fn before_output(&mut self, node: Node, output: &Output) {
         match output {
-            Output::ReadLog(_, from, _) => self.print(format!("{node} reads its log behind {from}")),
+            Output::ReadLog { after: from, .. } => self.print(format!("{node} reads its log behind {from}")),
             Output::DuplicateMyid { sid, .. } => {
                 self.print(format!("{node} warns: two servers have the myid {}", sid.0))
             }
@@ -60,7 +60,7 @@ impl Environment for World {
             }
             Output::RoleStatus(role_status) => self.print_role(node, role_status),
             Output::Listen(Some(LearnerPort::Quorum)) => self.become_role(node, Role::Leading, ""),
-            Output::Dial(_, to, ..) => {
+            Output::Dial { server: to, .. } => {
                 let observes = self.members(node).observes(Sid(node), self.settings.observer_writes);
                 let role = if observes { Role::Observing } else { Role::Following };
                 self.become_role(node, role, &format!(" leader={}", to.0));

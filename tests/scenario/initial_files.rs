@@ -11,7 +11,7 @@ use zkd_core::database::storage::snapshot::SnapshotDigest;
 use zkd_core::database::tree::{TreeOptions, TtlEncoding};
 use zkd_core::replication::peer::{DatabaseLoader, SnapshotStart};
 use zkd_core::replication::zab::{EnsembleRecord, EpochStart, LoggedTxn};
-use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::ids::{SessionId, SnapshotId, Zxid};
 use zkd_core::wire::proto::{OPEN_ACL, OpCode};
 use zkd_core::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnDigest, TxnHeader};
 
@@ -94,7 +94,8 @@ pub(crate) fn write(disk: &SimDisk, snapshot: Zxid, before: &[Zxid], logged: &[Z
     let mut database = database(before);
     let digest = database.snapshot_digest().map(|digest| SnapshotDigest { zxid: snapshot, ..digest });
     let body = encode_database(&mut database);
-    let start = SnapshotStart { walk: 0, zxid: snapshot, digest, head: Vec::new(), waits_for_space: false };
+    let start =
+        SnapshotStart { snapshot: SnapshotId(0), zxid: snapshot, digest, head: Vec::new(), waits_for_space: false };
     write_snapshot_file(disk, &start, &body).expect("a disk that works");
     let mut log = LogWriter::new(LogFiles::Exact);
     log.append(logged.iter().map(|zxid| txn(*zxid)).collect());

@@ -254,9 +254,10 @@ impl World {
         };
         let (is_enabled, now) = (self.settings.self_repair, self.clock());
         let history = RepairHistory::load(&*disk).map_err(|error| error.to_string())?;
+        let has_oracle = false;
         let may_repair = is_enabled
             && history.allows(RepairCause::Files, now.wall)
-            && can_be_repaired(Sid(node), self.members(node).committed(), false);
+            && can_be_repaired(Sid(node), self.members(node).committed(), has_oracle);
         let (storage, recovered_state, damage) =
             Storage::open_or_repair(&disk, &options, Arc::clone(&auth), may_repair)?;
         let repair = RepairState { is_enabled, history, damage, committed: self.servers[&node].committed };

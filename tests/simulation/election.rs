@@ -90,7 +90,7 @@ impl World {
             if let Some((old, old_end)) = old {
                 self.close_end(old, old_end);
             }
-            self.give(node, Input::Reachable(other, true));
+            self.give(node, Input::Reachable { server: other, is_reachable: true });
         }
     }
 
@@ -119,13 +119,13 @@ impl World {
     }
 
     fn link_lost(&mut self, node: usize, other: Sid, is_network_failure: bool) {
-        self.give(node, Input::Reachable(other, false));
+        self.give(node, Input::Reachable { server: other, is_reachable: false });
         self.drive_link(node, other, |link| link.lost(is_network_failure));
     }
 
     pub(crate) fn election_refused(&mut self, node: usize, to: usize) {
         if self.servers[node].process.is_some() && !self.election_peer(node, sid(to)).link.dial_ended() {
-            self.give(node, Input::Reachable(sid(to), false));
+            self.give(node, Input::Reachable { server: sid(to), is_reachable: false });
         }
     }
 }

@@ -99,9 +99,9 @@ impl World {
         let old = if process.purge.is_due_early(now, &files) {
             old_files(&*disk, SNAPSHOTS_MIN).ok()?
         } else {
-            let known =
+            let progress =
                 process.storage.file_queue.is_empty().then(|| process.program.zkd_mut()?.limit_log(u64::MAX))??;
-            process.purge.give_up(now, &*disk, &files, known)?
+            process.purge.give_up(now, &*disk, &files, progress)?
         };
         self.trace(|world| format!("{} purges {old:?}", world.name(node)));
         old.carry_out(|dir, name| disk.remove(dir, name).is_ok(), |dir| drop(disk.sync_dir(dir))).then_some(())

@@ -35,7 +35,7 @@ impl World {
                     format!("to learner {}: {}", link.0, packets(bytes, Recipient::Learner))
                 }
                 Output::ToLeader(_, bytes) => format!("to the leader: {}", packets(bytes, Recipient::Leader)),
-                Output::WriteSnapshot(start) => format!("snapshot {} walk {}", start.zxid, start.walk),
+                Output::WriteSnapshot(start) => format!("snapshot {} walk {}", start.zxid, start.snapshot.0),
                 Output::SnapshotToLearner(link, start) => format!("database {} to learner {}", start.zxid, link.0),
                 Output::Notify(to, notification) => {
                     format!("notify {}: {:?} {:?}", to.0, notification.state, notification.vote)

@@ -280,7 +280,7 @@ impl World {
     /// A proxy has accepted a connection to a port at which nothing listens.
     pub(crate) fn accepted_by_proxy(&mut self, from: usize, to: usize, purpose: Purpose) {
         match purpose {
-            Purpose::Election => self.give(from, Input::Reachable(sid(to), true)),
+            Purpose::Election => self.give(from, Input::Reachable { server: sid(to), is_reachable: true }),
             Purpose::Follow(link, ..) => self.give(from, Input::LeaderConnected(link)),
             Purpose::Client => {}
         }

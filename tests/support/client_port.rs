@@ -156,7 +156,7 @@ impl ClientPort {
                     let request = receive_connect_request(&database, &mut state, client.address(), &frame, |_| true);
                     inputs.extend(request.map(|request| Input::Connect(Arc::clone(client), request)));
                 }
-                Some(_) => drop(state.cut()),
+                Some(_) => drop(state.abort()),
                 None if outcome.writes.is_empty() => {}
                 None => inputs.push(Input::Writes(std::mem::take(&mut outcome.writes))),
             }

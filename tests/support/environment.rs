@@ -4,7 +4,7 @@ use zkd_core::database::storage::epochs::EpochFile;
 use zkd_core::replication::peer::{Input, LearnerPort, Output};
 use zkd_core::replication::zab::{Membership, Notification};
 use zkd_core::time::Millis;
-use zkd_core::wire::ids::{Epoch, LinkId, Sid, Zxid};
+use zkd_core::wire::ids::{Epoch, LinkId, Sid, SnapshotId, Zxid};
 
 use super::quorum_port::QuorumPort;
 use super::storage::Storage;
@@ -21,7 +21,7 @@ pub(crate) enum Work {
     /// The same for the snapshot that waits for space.
     RetrySnapshot,
     /// Write the next part of the snapshot file with this walk number.
-    SnapshotStep(u64),
+    SnapshotStep(SnapshotId),
     /// Send the next part of the database to a learner.
     DatabaseStep(LinkId),
     /// Read the txns between two zxids from the log, for a learner.

@@ -12,9 +12,9 @@ use zkd_core::database::storage::scrub::{find_damage, has_epochs};
 use zkd_core::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
 use zkd_core::database::storage::{Disk, Durable};
 use zkd_core::database::tree::WalkProgress;
-use zkd_core::replication::peer::{ExpectedFiles, FileWork, Input, Output, QuorumPeer, SnapshotStart};
+use zkd_core::replication::peer::{ExpectedFiles, FileWork, Input, MemberFiles, Output, QuorumPeer, SnapshotStart};
 use zkd_core::replication::zab::EnsembleRecord;
-use zkd_core::wire::ids::{LinkId, Zxid};
+use zkd_core::wire::ids::{LinkId, SnapshotId, Zxid};
 
 use super::disk::SimDisk;
 use super::environment::{DiskChange, Environment, Work};
@@ -41,7 +41,7 @@ impl Scrubbed {
         if let Some(damage) = find_damage(disk, expected.durable, body_bytes_max).expect("a disk that can be read") {
             return Self::Database(damage);
         }
-        let is_intact = expected.member.as_ref().is_none_or(|(epochs, record)| {
+        let is_intact = expected.member.as_ref().is_none_or(|MemberFiles { epochs, record }| {
             has_epochs(disk, *epochs).expect("a disk that can be read")
                 && EnsembleRecord::load(disk).expect("a disk that can be read").as_ref() == Ok(record)
         });
@@ -102,9 +102,9 @@ pub(crate) trait OutputExecutor: Environment {
                 self.start_writing(node);
             }
             Output::WriteSnapshot(start) => {
-                let walk = start.walk;
+                let snapshot = start.snapshot;
                 self.storage(node).snapshots.push(SnapshotJob { start, body: Vec::new() });
-                self.plan(node, Work::SnapshotStep(walk));
+                self.plan(node, Work::SnapshotStep(snapshot));
             }
             Output::DiscardAbove(zxid) => self.forget(node, zxid),
             Output::Repair(step) => self.repair(node, &step),
@@ -122,7 +122,7 @@ pub(crate) trait OutputExecutor: Environment {
             Output::Truncate(zxid) => self.truncate(node, zxid, true),
             Output::TruncateLog(zxid) => self.truncate(node, zxid, false),
             Output::Reload(last) => self.reload(node, last),
-            Output::ReadLog(link, after, before) => self.plan(node, Work::ReadLog { link, after, before }),
+            Output::ReadLog { link, after, before } => self.plan(node, Work::ReadLog { link, after, before }),
             Output::Fail(reason) => self.fail(node, &reason),
             Output::MembershipChanged(members) => self.write_members(node, *members),
             Output::Notify(to, notification) => self.notify(node, to, &notification),
@@ -130,7 +130,7 @@ pub(crate) trait OutputExecutor: Environment {
             Output::ToLearner(link, bytes) => self.send_to_learner(node, link, Message::Bytes(bytes)),
             Output::SnapshotToLearner(link, start) => self.send_to_learner(node, link, Message::Database(start)),
             Output::CloseLearner(link) => self.close_learner(node, link),
-            Output::Dial(link, to, port, timeout) => self.dial_leader(node, link, to, port, timeout),
+            Output::Dial { link, server: to, port, timeout } => self.dial_leader(node, link, to, port, timeout),
             Output::ToLeader(link, bytes) => self.send_to_leader(node, link, bytes),
             Output::CloseLeader(link) => self.close_leader(node, link),
             // No input takes time here, so no server is ever busy.
@@ -151,7 +151,7 @@ pub(crate) trait OutputExecutor: Environment {
             Work::File => self.continue_files(node),
             Work::RetryLog => self.retry_log(node),
             Work::RetrySnapshot => self.retry_snapshot(node),
-            Work::SnapshotStep(walk) => self.continue_snapshot(node, walk),
+            Work::SnapshotStep(snapshot) => self.continue_snapshot(node, snapshot),
             Work::DatabaseStep(link) => self.continue_database(node, link),
             Work::ReadLog { link, after, before } => self.read_log(node, link, after, before),
         }
@@ -184,7 +184,7 @@ pub(crate) trait OutputExecutor: Environment {
             Ok(Started::Flushing) => self.plan(node, Work::Flush),
             Ok(Started::Full) => {
                 if !std::mem::replace(&mut storage.log_full, true) {
-                    self.give(node, Input::DiskFull(true));
+                    self.give(node, Input::DiskFull { is_full: true });
                     self.plan(node, Work::RetryLog);
                 }
             }
@@ -202,7 +202,7 @@ pub(crate) trait OutputExecutor: Environment {
             return;
         }
         storage.log_full = false;
-        self.give(node, Input::DiskFull(false));
+        self.give(node, Input::DiskFull { is_full: false });
         self.start_writing(node);
     }
 
@@ -315,16 +315,16 @@ pub(crate) trait OutputExecutor: Environment {
         self.give(node, Input::LogRead(link, txns));
     }
 
-    fn continue_snapshot(&mut self, node: Self::Node, walk: u64) {
+    fn continue_snapshot(&mut self, node: Self::Node, snapshot: SnapshotId) {
         let storage = self.storage(node);
-        let Some(at) = storage.snapshots.iter().position(|job| job.start.walk == walk) else { return };
+        let Some(at) = storage.snapshots.iter().position(|job| job.start.snapshot == snapshot) else { return };
         let job = &mut storage.snapshots[at];
-        let walked = storage.database.read().continue_snapshot(walk, Self::STEP_BYTES, &mut job.body);
+        let walked = storage.database.read().continue_snapshot(snapshot, Self::STEP_BYTES, &mut job.body);
         match walked {
-            WalkProgress::More => self.plan(node, Work::SnapshotStep(walk)),
+            WalkProgress::More => self.plan(node, Work::SnapshotStep(snapshot)),
             WalkProgress::Lost => {
                 storage.snapshots.remove(at);
-                self.give(node, Input::SnapshotWritten(walk, None));
+                self.give(node, Input::SnapshotWritten { snapshot, durable: None });
             }
             WalkProgress::Done if job.start.waits_for_space && storage.disk.is_full() => {
                 storage.unwritten_snapshot = Some(storage.snapshots.remove(at));
@@ -340,7 +340,7 @@ pub(crate) trait OutputExecutor: Environment {
     fn retry_snapshot(&mut self, node: Self::Node) {
         let storage = self.storage(node);
         if storage.disk.is_full() {
-            self.give(node, Input::DiskFull(true));
+            self.give(node, Input::DiskFull { is_full: true });
             return self.plan(node, Work::RetrySnapshot);
         }
         let SnapshotJob { start, body } = storage.unwritten_snapshot.take().expect("a snapshot that waits");
@@ -350,7 +350,7 @@ pub(crate) trait OutputExecutor: Environment {
             start.zxid,
             "the database has changed while its snapshot waited"
         );
-        self.give(node, Input::DiskFull(false));
+        self.give(node, Input::DiskFull { is_full: false });
         self.write_snapshot(node, &start, &body);
     }
 
@@ -368,7 +368,7 @@ pub(crate) trait OutputExecutor: Environment {
         // Without space there is no file, and the server continues.
         if !written || self.after_change(node, change) {
             let durable = written.then(|| Durable::after_flush(start.zxid));
-            self.give(node, Input::SnapshotWritten(start.walk, durable));
+            self.give(node, Input::SnapshotWritten { snapshot: start.snapshot, durable });
         }
     }
 }

@@ -10,7 +10,7 @@ use zkd_core::replication::zab::{
     FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, SNAPSHOT_SIGNATURE, StreamError,
 };
 use zkd_core::time::Millis;
-use zkd_core::wire::ids::{LinkId, Sid};
+use zkd_core::wire::ids::{LinkId, Sid, SnapshotId};
 
 use super::environment::{ConnId, Environment, LEADER_END, LEARNER_END, Work};
 
@@ -31,7 +31,7 @@ pub(crate) struct LearnerLink {
     buffer: BytesMut,
     waiting: VecDeque<Message>,
     /// The walk of the database that is being sent.
-    sending: Option<u64>,
+    sending: Option<SnapshotId>,
 }
 
 /// The connection to the leader.
@@ -107,11 +107,11 @@ pub(crate) trait QuorumPortExecutor: Environment {
     fn drop_learner(&mut self, node: Self::Node, learner: LearnerLink) {
         self.hang_up(learner.conn, LEADER_END);
         let waiting = learner.waiting.into_iter().filter_map(|message| match message {
-            Message::Database(start) => Some(start.walk),
+            Message::Database(start) => Some(start.snapshot),
             Message::Bytes(_) => None,
         });
-        for walk in learner.sending.into_iter().chain(waiting) {
-            self.give(node, Input::SnapshotSent { snapshot: walk, is_complete: false });
+        for snapshot in learner.sending.into_iter().chain(waiting) {
+            self.give(node, Input::SnapshotSent { snapshot, is_complete: false });
         }
     }
 
@@ -123,7 +123,7 @@ pub(crate) trait QuorumPortExecutor: Environment {
             }
             None => {
                 if let Message::Database(start) = message {
-                    self.give(node, Input::SnapshotSent { snapshot: start.walk, is_complete: false });
+                    self.give(node, Input::SnapshotSent { snapshot: start.snapshot, is_complete: false });
                 }
             }
         }
@@ -139,7 +139,7 @@ pub(crate) trait QuorumPortExecutor: Environment {
             match message {
                 Message::Bytes(bytes) => self.send(conn, LEADER_END, bytes),
                 Message::Database(start) => {
-                    learner.sending = Some(start.walk);
+                    learner.sending = Some(start.snapshot);
                     let mut bytes = Packet::Snap(start.zxid).to_bytes().to_vec();
                     bytes.extend_from_slice(&start.head);
                     self.send(conn, LEADER_END, bytes);
@@ -151,9 +151,9 @@ pub(crate) trait QuorumPortExecutor: Environment {
 
     fn continue_database(&mut self, node: Self::Node, link: LinkId) {
         let Some(learner) = self.quorum_port(node).learners.get(&link) else { return };
-        let (conn, Some(walk)) = (learner.conn, learner.sending) else { return };
+        let (conn, Some(snapshot)) = (learner.conn, learner.sending) else { return };
         let mut bytes = Vec::new();
-        let walked = self.storage(node).database.read().continue_snapshot(walk, Self::STEP_BYTES, &mut bytes);
+        let walked = self.storage(node).database.read().continue_snapshot(snapshot, Self::STEP_BYTES, &mut bytes);
         match walked {
             WalkProgress::More => {
                 self.send(conn, LEADER_END, bytes);
@@ -167,7 +167,7 @@ pub(crate) trait QuorumPortExecutor: Environment {
                 }
                 self.send(conn, LEADER_END, bytes);
                 self.give(node, Input::SnapshotProgress(link));
-                self.give(node, Input::SnapshotSent { snapshot: walk, is_complete: true });
+                self.give(node, Input::SnapshotSent { snapshot, is_complete: true });
                 self.send_waiting(node, link);
             }
             WalkProgress::Lost => self.learner_lost(node, link),

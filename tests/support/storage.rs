@@ -20,7 +20,7 @@ use zkd_core::database::storage::{Dir, Disk};
 use zkd_core::database::tree::{TreeOptions, WalkProgress};
 use zkd_core::replication::peer::{DatabaseLoader, Output, RecoveredState, ReloadedDatabase, SnapshotStart};
 use zkd_core::replication::zab::EnsembleRecord;
-use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::ids::{SnapshotId, Zxid};
 
 use super::disk::SimDisk;
 use super::log_writer::{LogFiles, LogWriter};
@@ -105,7 +105,13 @@ impl Storage {
         if recovered.origin == DatabaseOrigin::New {
             let digest = database.snapshot_digest();
             let body = encode_database(&mut database);
-            let start = SnapshotStart { walk: 0, zxid: Zxid::ZERO, digest, head: Vec::new(), waits_for_space: false };
+            let start = SnapshotStart {
+                snapshot: SnapshotId(0),
+                zxid: Zxid::ZERO,
+                digest,
+                head: Vec::new(),
+                waits_for_space: false,
+            };
             write_snapshot_file(disk, &start, &body).map_err(|error| error.to_string())?;
             remove_initialize_marker(&**disk).map_err(|error| error.to_string())?;
         }
@@ -139,9 +145,9 @@ impl Storage {
 /// A database as it is written to snapshot files and sent to learners.
 pub(crate) fn encode_database(database: &mut Database) -> Vec<u8> {
     let mut body = Vec::new();
-    let walk = database.begin_snapshot(&mut body).expect("no other snapshot is being written");
-    while let WalkProgress::More = database.continue_snapshot(walk, 1 << 16, &mut body) {}
-    database.end_snapshot(walk);
+    let snapshot = database.begin_snapshot(&mut body).expect("no other snapshot is being written");
+    while let WalkProgress::More = database.continue_snapshot(snapshot, 1 << 16, &mut body) {}
+    database.end_snapshot(snapshot);
     body
 }
 

@@ -103,7 +103,9 @@ fn check_data(
     let recovered = recover(&disk, &settings.recovery, &mut loading)
         .map_err(|error| anyhow::anyhow!("{error}; {}", recovery_advice(&error, settings)))?;
     report.notes.extend(recovered.notes.iter().map(|note| format!("when zkd starts: {note}")));
-    (data.digests_compared, data.digests_wrong) = loading.digests();
+    let digests = loading.digests();
+    data.digests_compared = digests.compared;
+    data.digests_wrong = digests.mismatches;
     let (database, _) = loading.finish(Arc::new(AuthConfig::default()));
     data.loaded_snapshot = match &recovered.origin {
         DatabaseOrigin::Snapshot(file, _) => Some(file.name.clone()),

@@ -10,6 +10,7 @@ use crate::database::storage::snapshot_body::SnapshotSink;
 use crate::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
 use crate::database::storage::{Dir, Disk};
 use crate::database::tree::StoredStat;
+use crate::replication::peer::LogProgress;
 use crate::time::{Instant, Millis};
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::AclBytes;
@@ -38,11 +39,11 @@ impl<T: PartialEq> LastAttempt<T> {
 /// The newest snapshot, and the first txn of the newest log. While they stay the same, a purge finds nothing new.
 type NewestFiles = (Option<Zxid>, Option<Zxid>);
 
-/// Whether no leader can tell a server to remove the snapshot at `zxid`. The other two are from `QuorumPeer::limit_log`.
+/// Whether no leader can tell a server to remove the snapshot at `zxid`.
 #[must_use]
-pub fn is_committed(zxid: Zxid, (committed, applied): (Zxid, Zxid)) -> bool {
+pub fn is_committed(zxid: Zxid, progress: LogProgress) -> bool {
     // The beginning of an epoch is not a txn, and the history before it is committed.
-    zxid <= applied && (zxid <= committed || zxid.counter() == 0)
+    zxid <= progress.applied && (zxid <= progress.committed || zxid.counter() == 0)
 }
 
 /// What autopurge remembers between its steps.
@@ -64,7 +65,7 @@ impl PurgeSteps {
         is_due
     }
 
-    /// The same before that time, because space is tight.
+    /// Whether a purge is due before `autopurge.purgeInterval` has passed, because space is tight.
     pub fn is_due_early(&mut self, now: Instant, files: &DataFiles) -> bool {
         let is_due = !self.early_purge.is_recent(&files.newest(), now);
         if is_due {
@@ -74,14 +75,20 @@ impl PurgeSteps {
     }
 
     /// Space is still short: the files to remove for one step below `autopurge.snapRetainCount`.
-    pub fn give_up(&mut self, now: Instant, disk: &dyn Disk, files: &DataFiles, known: (Zxid, Zxid)) -> Option<Purge> {
-        let committed = files.snapshots.iter().map(|file| file.zxid).rfind(|zxid| is_committed(*zxid, known));
+    pub fn give_up(
+        &mut self,
+        now: Instant,
+        disk: &dyn Disk,
+        files: &DataFiles,
+        progress: LogProgress,
+    ) -> Option<Purge> {
+        let committed = files.snapshots.iter().map(|file| file.zxid).rfind(|zxid| is_committed(*zxid, progress));
         let state = (files.newest(), committed, files.allocated.len());
         if self.giving_up.is_recent(&state, now) {
             return None;
         }
         self.giving_up.note(state, now);
-        files.next_to_give_up(disk, |zxid| is_committed(zxid, known))
+        files.next_to_give_up(disk, |zxid| is_committed(zxid, progress))
     }
 }
 

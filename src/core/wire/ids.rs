@@ -183,6 +183,10 @@ pub struct ConnectionId(pub u64);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct LinkId(pub u64);
 
+/// A snapshot that is being written or sent, and the tree walk that produces it. A database numbers its snapshots from 1.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct SnapshotId(pub u64);
+
 #[cfg(test)]
 mod tests {
     use super::*;

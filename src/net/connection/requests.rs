@@ -93,8 +93,8 @@ impl ConnectionIo {
         let is_action = is_operator_action(self.connection.lock().identities());
         let is_serving = self.context.serving.load(Relaxed)
             && self.context.throttles.metrics.settings.admits(SettingsZnode::zxid_in(database.tree()), is_action);
-        let has_seat = !connections.is_surplus(self.connection.id)
-            || is_serving && connections.seat(&self.connection, database, frame, now);
+        let has_room = !connections.is_surplus(self.connection.id)
+            || is_serving && connections.admit_surplus(&self.connection, database, frame, now);
         let state = &mut *self.connection.lock();
         let is_client = !is_own_connection(&self.connection);
         let admit = |session| {
@@ -107,11 +107,11 @@ impl ConnectionIo {
             }
             admitted
         };
-        if !has_seat {
-            state.cut();
+        if !has_room {
+            state.abort();
         } else if !is_serving {
             self.context.throttles.metrics.count(Counter::cnxn_closed_without_zk_server_running, 1);
-            state.cut();
+            state.abort();
         } else if let Some(request) = receive_connect_request(database, state, self.connection.address(), frame, admit)
         {
             // The client may ask for a session whose last writes are still queued on this thread: they go first.
@@ -133,7 +133,7 @@ impl ConnectionIo {
             Some((word @ [1..=255, ..], _))
                 if word != b"info" && self.context.connections.is_surplus(self.connection.id) =>
             {
-                return drop(self.connection.lock().cut());
+                return drop(self.connection.lock().abort());
             }
             Some((word, rest)) => self.context.words.answer(*word, rest, self.connection.port_kind),
         };
@@ -155,7 +155,7 @@ impl ConnectionIo {
                     client = %self.connection.address(),
                     "closing a connection of ClickHouse: zkd does not support use_compression, so ClickHouse connects again without it"
                 );
-                self.connection.lock().cut();
+                self.connection.lock().abort();
             }
             KeeperHandshake::Accepted(request, framing) => {
                 self.framing = Some(Box::new(framing));

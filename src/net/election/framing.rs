@@ -33,8 +33,8 @@ pub(super) async fn read_hello(stream: &mut Stream) -> io::Result<Hello> {
             Err(error) => return Err(io::Error::other(error.to_string())),
         }
         // What follows the hello belongs to SASL or is the first message. It has to stay in the socket.
-        let mut piece = stream.take(missing_bytes(&bytes));
-        if piece.read_buf(&mut bytes).await? == 0 {
+        let mut chunk = stream.take(missing_bytes(&bytes));
+        if chunk.read_buf(&mut bytes).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }

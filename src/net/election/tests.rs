@@ -61,7 +61,9 @@ fn vote_of(round: i64) -> Notification {
 }
 
 async fn reachable(inputs: &mut UnboundedReceiver<Input>, wanted: bool) {
-    while !matches!(inputs.recv().await, Some(Input::Reachable(_, reachable)) if reachable == wanted) {}
+    while !matches!(inputs.recv().await, Some(Input::Reachable { is_reachable: reachable, .. }) if reachable == wanted)
+    {
+    }
 }
 
 async fn received_round(inputs: &mut UnboundedReceiver<Input>) -> i64 {

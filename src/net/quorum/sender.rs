@@ -16,7 +16,7 @@ use crate::net::PeerInputSink;
 use crate::replication::peer::{Input, SnapshotStart};
 use crate::replication::zab::{Packet, SNAPSHOT_SIGNATURE, scan_packets};
 use crate::security::tls::WriteSide;
-use crate::wire::ids::LinkId;
+use crate::wire::ids::{LinkId, SnapshotId};
 
 /// Queued messages are joined up to this many bytes, for one write to the socket. Copying more would cost more than another write.
 const BATCH_BYTES: usize = 64 * 1024;
@@ -104,8 +104,8 @@ async fn send_batch(
     inputs: &Arc<dyn PeerInputSink>,
 ) -> io::Result<()> {
     let is_long = batch.len() > LONG_BATCH_BYTES;
-    for piece in batch.chunks(PROGRESS_BYTES) {
-        writer.write_all(piece).await?;
+    for chunk in batch.chunks(PROGRESS_BYTES) {
+        writer.write_all(chunk).await?;
         if is_long {
             inputs.send(Input::SnapshotProgress(link));
         }
@@ -124,16 +124,16 @@ async fn send_snapshot(
     inputs: &Arc<dyn PeerInputSink>,
     learner: Option<&KnownLearner>,
 ) -> io::Result<()> {
-    let mut end = SnapshotEnd { walk: start.walk, is_complete: false, inputs };
+    let mut end = SnapshotEnd { snapshot: start.snapshot, is_complete: false, inputs };
     writer.write_all(&Packet::Snap(start.zxid).to_bytes()).await?;
     writer.write_all(&start.head).await?;
-    let mut piece = Vec::with_capacity(LOCKED_BYTES * 2);
+    let mut chunk = Vec::with_capacity(LOCKED_BYTES * 2);
     let (mut unreported, mut sent, expected) = (0, 0, database.read().tree().snapshot_bytes().max(1));
     loop {
-        piece.clear();
-        let walked = database.read().continue_snapshot(start.walk, LOCKED_BYTES, &mut piece);
-        writer.write_all(&piece).await?;
-        unreported += piece.len();
+        chunk.clear();
+        let walked = database.read().continue_snapshot(start.snapshot, LOCKED_BYTES, &mut chunk);
+        writer.write_all(&chunk).await?;
+        unreported += chunk.len();
         if unreported >= PROGRESS_BYTES || walked == WalkProgress::Done {
             sent += std::mem::take(&mut unreported) as u64;
             if let Some(learner) = learner {
@@ -159,14 +159,14 @@ async fn send_snapshot(
 /// Tells the event loop that the transfer of a snapshot has ended, also if its connection fails: the database keeps data for each
 /// transfer that is in progress.
 struct SnapshotEnd<'a> {
-    walk: u64,
+    snapshot: SnapshotId,
     is_complete: bool,
     inputs: &'a Arc<dyn PeerInputSink>,
 }
 
 impl Drop for SnapshotEnd<'_> {
     fn drop(&mut self) {
-        self.inputs.send(Input::SnapshotSent { snapshot: self.walk, is_complete: self.is_complete });
+        self.inputs.send(Input::SnapshotSent { snapshot: self.snapshot, is_complete: self.is_complete });
     }
 }
 
@@ -181,7 +181,7 @@ impl Drop for SendQueue<'_> {
         self.outgoing.close();
         while let Ok(message) = self.outgoing.try_recv() {
             if let Outgoing::Snapshot(start) = message {
-                self.inputs.send(Input::SnapshotSent { snapshot: start.walk, is_complete: false });
+                self.inputs.send(Input::SnapshotSent { snapshot: start.snapshot, is_complete: false });
             }
         }
     }

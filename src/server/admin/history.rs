@@ -47,9 +47,10 @@ impl HistorySample {
         let (now, flushes) = (view.clock.now(), view.metrics.basic(BasicSummary::fsynctime));
         let (clients, outstanding) = (view.connections.num_clients(), view.outstanding());
         let database = view.database.read();
+        let latencies = view.statistics.latencies();
         Self {
             at: now,
-            latencies: Times::from(view.statistics.latencies()),
+            latencies: Times::from((latencies.count, latencies.sum_ms)),
             flushes: Times::from((flushes.count(), flushes.sum())),
             event_loop_busy: view.event_loop.busy_time(),
             clients,

@@ -9,6 +9,7 @@ use super::json::{Fields, Json, field};
 use super::system::{descriptors, descriptors_max};
 use super::view::ServerView;
 use super::zkd_metrics::zkd_gauges;
+use crate::database::pipeline::ResponseBytes;
 use crate::metrics::{
     AdvancedSummary, BasicSummary, Counter, LearnerMetrics, Namespace, Summary, namespace_of, round_to_4_decimals,
 };
@@ -131,7 +132,7 @@ fn copy_counts(view: &ServerView) {
 
 fn gauges(view: &ServerView, report: &PeerCounters) -> Vec<Gauge> {
     let (statistics, latency) = (&view.statistics, view.statistics.latency());
-    let (last, min, max) = statistics.response_bytes();
+    let ResponseBytes { last, min, max } = statistics.response_bytes();
     let (znodes, ephemerals, bytes, sessions, watches) = {
         let database = view.database.read();
         let tree = database.tree();

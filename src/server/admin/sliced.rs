@@ -26,7 +26,7 @@ pub(super) const SLICE_BYTES: usize = 64 << 10;
 /// A report examines at most this many entries while it holds a lock.
 pub(super) const ENTRIES_AT_ONCE: usize = 1024;
 /// After this time a report leaves its thread to others, even if it has no slice yet.
-const TURN_MAX: Duration = Duration::from_millis(2);
+const SLICE_TIME_MAX: Duration = Duration::from_millis(2);
 
 /// Whether a report is for a four-letter word or for an HTTP command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,7 +73,7 @@ impl Iterator for SlicedReport {
                 return Some(last);
             }
             let slice = self.slices.try_recv().unwrap_or_default();
-            if !slice.is_empty() || began.elapsed() >= TURN_MAX {
+            if !slice.is_empty() || began.elapsed() >= SLICE_TIME_MAX {
                 return Some(slice);
             }
         }

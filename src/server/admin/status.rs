@@ -14,6 +14,7 @@ use super::system::directory_bytes;
 use super::view::ServerView;
 use crate::config::{QuorumConfig, ServerAddress};
 use crate::database::pipeline::ClientPortKind;
+use crate::database::pipeline::ResponseBytes;
 use crate::database::storage::snapshot_files::SnapshotFile;
 use crate::metrics::{format_java_rounded, round_to_4_decimals};
 use crate::replication::peer::Mode;
@@ -73,7 +74,7 @@ pub(super) fn server_stats(view: &ServerView) -> Fields {
         let database = view.database.read();
         (database.last_zxid(), database.tree().len())
     };
-    let (last, min, max) = view.statistics.response_bytes();
+    let ResponseBytes { last, min, max } = view.statistics.response_bytes();
     let mut fields = vec![
         field("version", VERSION),
         field("read_only", mode == Mode::ReadOnly),
@@ -95,7 +96,7 @@ pub(super) async fn stats(view: &ServerView, out: &mut ReportWriter) {
 
 fn statistics(view: &ServerView, mode: Mode, zxid: Zxid) -> Fields {
     let (statistics, latency) = (&view.statistics, view.statistics.latency());
-    let (last, min, max) = statistics.response_bytes();
+    let ResponseBytes { last, min, max } = statistics.response_bytes();
     vec![
         field("packets_sent", statistics.packets_sent()),
         field("packets_received", statistics.packets_received()),

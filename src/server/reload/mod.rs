@@ -23,7 +23,7 @@ use crate::events::Event;
 use crate::metrics::SettingsHealth;
 
 /// How long a reload waits for another one to finish.
-const TURN_WAIT: Duration = Duration::from_secs(10);
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How often the database is checked for new shared settings.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The same without `sharedSettings`, where the server only reports what it ignores.
@@ -132,7 +132,7 @@ impl ServerReloader {
 
     /// Everything that can fail comes before the first change.
     fn try_reload(&self, dry_run: bool) -> anyhow::Result<ReloadReport> {
-        let Some(source) = self.source.try_lock_for(TURN_WAIT) else {
+        let Some(source) = self.source.try_lock_for(LOCK_WAIT_MAX) else {
             anyhow::bail!("another reload is still reading the configuration; check whether its files can be read");
         };
         let new = source()?;

@@ -52,12 +52,12 @@ pub fn write_new_database(
         })?;
     }
     let mut step = Vec::with_capacity(2 * STEP_BYTES);
-    let walk = database.begin_snapshot(&mut step).ok_or_else(|| io::Error::other("a snapshot is being written"))?;
+    let snapshot = database.begin_snapshot(&mut step).ok_or_else(|| io::Error::other("a snapshot is being written"))?;
     let tree = database.tree().digest();
     let digest = database.tree().options().digest.then_some(SnapshotDigest { zxid, version: TxnDigest::VERSION, tree });
     let written = write_snapshot(disk, &SnapshotFile::new(zxid, Compression::Plain), &mut |out| {
         loop {
-            let state = database.continue_snapshot(walk, STEP_BYTES, &mut step);
+            let state = database.continue_snapshot(snapshot, STEP_BYTES, &mut step);
             out.write_body(&step)?;
             progress(step.len() as u64)?;
             step.clear();
@@ -68,7 +68,7 @@ pub fn write_new_database(
             }
         }
     });
-    database.end_snapshot(walk);
+    database.end_snapshot(snapshot);
     written.map(drop)
 }
 

@@ -55,8 +55,8 @@ impl Body {
     pub(crate) fn of(load: DatabaseBuilder) -> Self {
         let mut database = load.finish(Arc::new(AuthConfig::default()));
         let mut bytes = Vec::new();
-        let walk = database.begin_snapshot(&mut bytes).expect("no other snapshot is being written");
-        while database.continue_snapshot(walk, 100, &mut bytes) != WalkProgress::Done {}
+        let snapshot = database.begin_snapshot(&mut bytes).expect("no other snapshot is being written");
+        while database.continue_snapshot(snapshot, 100, &mut bytes) != WalkProgress::Done {}
         Self::read(&bytes).0
     }
 

@@ -98,7 +98,7 @@ impl ApacheBroadcast {
                 if tracked.closing || *tracked.owner.get_or_insert(here) == here {
                     let identities = identities.as_deref().unwrap_or_default();
                     let requester = Requester { session, cxid, identities, is_local: false };
-                    self.preparer.request(now, database.tree(), requester, (op, body))
+                    self.preparer.request(now, database.tree(), requester, op, body)
                 } else {
                     Prepared::Refused(ErrorCode::SESSION_MOVED)
                 }

@@ -44,7 +44,7 @@ impl ApacheClients {
     }
 
     pub(super) fn close_all(&mut self) {
-        self.sessions.values().for_each(|client| drop(client.connection.lock().cut()));
+        self.sessions.values().for_each(|client| drop(client.connection.lock().abort()));
         *self = Self::new(self.next_session);
     }
 
@@ -55,7 +55,7 @@ impl ApacheClients {
             Txn::CreateSession(timeout_ms) => self.created.push((entry.header.session, SessionTimeout(timeout_ms))),
             Txn::CloseSession(_) => {
                 let client = self.sessions.remove(&entry.header.session);
-                client.inspect(|client| drop(client.connection.lock().close()));
+                client.inspect(|client| drop(client.connection.lock().close_after_sending()));
             }
             _ => {}
         }
@@ -78,7 +78,7 @@ impl ApacheState {
     /// A client asks for a session. Returns the packet for the leader.
     pub(super) fn connect(&mut self, connection: &Arc<ClientConnection>, request: &SessionRequest) -> Option<Packet> {
         let Some(epoch) = self.serves_in else {
-            connection.lock().cut();
+            connection.lock().abort();
             return None;
         };
         let (min_ms, max_ms) = self.config.settings.session_timeouts_ms();
@@ -94,7 +94,7 @@ impl ApacheState {
             heartbeat: Arc::default(),
             reported_at: Instant::ORIGIN,
         };
-        clients.sessions.insert(session, client.clone()).inspect(|old| drop(old.connection.lock().cut()));
+        clients.sessions.insert(session, client.clone()).inspect(|old| drop(old.connection.lock().abort()));
         if !is_new {
             clients.revalidating.entry(session).or_default().push_back(client);
             return Some(Packet::Revalidate { session, timeout });

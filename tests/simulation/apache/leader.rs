@@ -207,7 +207,7 @@ impl ApacheLeader {
             HandlerStep::Promised(peer) if self.step >= LeadStep::NewLeaderAcks => match choose_sync(state, peer) {
                 ApacheSync::Log(until) => {
                     handler.step = HandlerStep::ReadingLog(peer, until);
-                    state.outputs.push_back(Output::ReadLog(link, peer, until));
+                    state.outputs.push_back(Output::ReadLog { link, after: peer, before: until });
                 }
                 ApacheSync::Diff(zxid) => {
                     let txns = state.window.after(peer).cloned().collect();

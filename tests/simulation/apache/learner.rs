@@ -93,7 +93,12 @@ impl ApacheLearner {
         (self.link, self.tries) = (LinkId(state.last_link), self.tries + 1);
         (self.step, self.deadline) = (JoinStep::Dialling, self.connect_by);
         let timeout = self.connect_by.since(state.now.instant);
-        state.outputs.push_back(Output::Dial(self.link, self.leader, LearnerPort::Quorum, timeout));
+        state.outputs.push_back(Output::Dial {
+            link: self.link,
+            server: self.leader,
+            port: LearnerPort::Quorum,
+            timeout,
+        });
     }
 
     pub(super) fn close(&self, state: &mut ApacheState) {

@@ -63,7 +63,7 @@ impl ApacheMember {
                 self.election.receive(state, from, notification.state, notification.vote);
                 Vec::new()
             }
-            (Input::Reachable(sid, true), _) => {
+            (Input::Reachable { server: sid, is_reachable: true }, _) => {
                 self.election.connected(state, sid);
                 Vec::new()
             }

@@ -101,11 +101,11 @@ impl ApacheState {
         match input {
             Input::Durable(durable) => self.unflushed.retain(|zxid| *zxid > durable.zxid()),
             Input::EpochWritten(..) | Input::Truncated(_) => self.disk_work -= 1,
-            Input::SnapshotWritten(walk, _) => {
+            Input::SnapshotWritten { snapshot, .. } => {
                 self.disk_work -= 1;
-                self.database.write().end_snapshot(*walk);
+                self.database.write().end_snapshot(*snapshot);
             }
-            Input::SnapshotSent { snapshot: walk, .. } => self.database.write().end_snapshot(*walk),
+            Input::SnapshotSent { snapshot, .. } => self.database.write().end_snapshot(*snapshot),
             _ => {}
         }
     }
@@ -126,9 +126,9 @@ impl ApacheState {
     /// Begins a walk of the tree, for a file or for a learner.
     pub(super) fn begin_walk(&self) -> SnapshotStart {
         let (mut database, mut head) = (self.database.write(), Vec::new());
-        let walk = database.begin_transfer(&mut head);
+        let snapshot = database.begin_transfer(&mut head);
         SnapshotStart {
-            walk,
+            snapshot,
             zxid: database.last_zxid(),
             digest: database.snapshot_digest(),
             head,

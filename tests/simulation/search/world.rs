@@ -296,7 +296,11 @@ impl World {
         let machine = self.machine(id);
         let boot = machine.boot;
         if machine.process.as_mut().is_some_and(|process| process.connected.remove(&gone).is_some()) {
-            self.post((gone, id), (id, boot), Event::Input(Input::Reachable(Sid(gone), false)));
+            self.post(
+                (gone, id),
+                (id, boot),
+                Event::Input(Input::Reachable { server: Sid(gone), is_reachable: false }),
+            );
         }
     }
 
@@ -363,12 +367,16 @@ impl World {
             return;
         }
         if self.process(to).is_none() {
-            return self.give(id, Input::Reachable(Sid(to), false));
+            return self.give(id, Input::Reachable { server: Sid(to), is_reachable: false });
         }
         for (here, there) in [(id, to), (to, id)] {
             let (boot, own_boot) = (self.machine(there).boot, self.machine(here).boot);
             self.running(here).connected.insert(there, boot);
-            self.post((there, here), (here, own_boot), Event::Input(Input::Reachable(Sid(there), true)));
+            self.post(
+                (there, here),
+                (here, own_boot),
+                Event::Input(Input::Reachable { server: Sid(there), is_reachable: true }),
+            );
         }
     }
 

@@ -49,13 +49,22 @@ impl PathAccess {
     }
 }
 
+/// The rule of one application.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NamedRule {
+    /// The name of the application.
+    pub name: String,
+    /// Its identity, its subtrees and its mode.
+    pub rule: AppRule,
+}
+
 /// The rules of all applications, indexed by identity and by path.
 #[derive(Clone, Debug, Default)]
 pub struct Confinement {
     /// The settings that the rules come from.
     pub config: ApplicationConfig,
     /// Each rule with its name.
-    rules: Vec<(String, AppRule)>,
+    rules: Vec<NamedRule>,
     /// For each id, the positions in `rules` of the rules that name it, in any scheme.
     by_id: HashMap<Box<str>, Vec<usize>, FixedState>,
     /// For each reserved path, the positions in `rules` of the rules that reserve it.
@@ -66,9 +75,9 @@ pub struct Confinement {
     initials: u64,
 }
 
-/// How the rules classify a client. Its connection caches this, so that most of its reads need no lookup.
+/// Which rules apply to a client. Its connection caches this, so that most of its reads need no lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum ClientStanding {
+pub(crate) enum ApplicableRules {
     /// Every read needs the full check.
     #[default]
     Unknown,
@@ -92,7 +101,7 @@ struct Objection<'a> {
 impl<'a> Objection<'a> {
     const PROTECTED_ROOT: Self = Self { rule: "protectQuotasAndRoot", is_enforced: true };
 
-    fn of_rule((name, rule): &'a (String, AppRule)) -> Self {
+    fn of_rule(NamedRule { name, rule }: &'a NamedRule) -> Self {
         Self { rule: name, is_enforced: rule.mode != AppMode::Report }
     }
 }
@@ -107,8 +116,9 @@ impl Confinement {
     /// Indexes the rules.
     #[must_use]
     pub fn new(config: ApplicationConfig) -> Self {
-        let mut new = Self { rules: config.rules.clone().into_iter().collect(), config, ..Self::default() };
-        for (index, (_, rule)) in new.rules.iter().enumerate() {
+        let rules = config.rules.clone().into_iter().map(|(name, rule)| NamedRule { name, rule }).collect();
+        let mut new = Self { rules, config, ..Self::default() };
+        for (index, NamedRule { rule, .. }) in new.rules.iter().enumerate() {
             new.by_id.entry(rule.id.as_str().into()).or_default().push(index);
             for path in &rule.paths {
                 new.by_path.entry(path.as_str().into()).or_default().push(index);
@@ -129,7 +139,7 @@ impl Confinement {
     /// Whether a rule does more than report.
     #[must_use]
     pub fn is_enforced(&self) -> bool {
-        self.rules.iter().any(|(_, rule)| rule.mode != AppMode::Report)
+        self.rules.iter().any(|NamedRule { rule, .. }| rule.mode != AppMode::Report)
     }
 
     /// The positions in `rules` of the rules that name one of these identities.
@@ -137,19 +147,19 @@ impl Confinement {
         identities.iter().flat_map(|identity| {
             let same_id = self.by_id.get(&identity.id).into_iter().flatten().copied();
             same_id.filter(|index| {
-                let (_, rule) = &self.rules[*index];
+                let NamedRule { rule, .. } = &self.rules[*index];
                 *rule.scheme == *identity.scheme
             })
         })
     }
 
-    /// The rules that name one of these identities, with their names.
-    pub fn rules_of(&self, identities: &[Identity]) -> impl Iterator<Item = &(String, AppRule)> + Clone {
+    /// The rules that name one of these identities.
+    pub fn rules_of(&self, identities: &[Identity]) -> impl Iterator<Item = &NamedRule> + Clone {
         self.indexes_of(identities).map(|index| &self.rules[index])
     }
 
     /// The rules that reserve `path` or one of its ancestors, from the root down.
-    fn owners_of(&self, path: &str) -> impl Iterator<Item = &(String, AppRule)> {
+    fn owners_of(&self, path: &str) -> impl Iterator<Item = &NamedRule> {
         let prefix_lengths = path.match_indices('/').map(|(at, _)| at).chain([path.len()]);
         let prefixes = prefix_lengths.take_while(|length| *length <= self.path_bytes_max).map(|length| &path[..length]);
         let indexes = prefixes.filter_map(|prefix| self.by_path.get(prefix)).flatten();
@@ -160,8 +170,8 @@ impl Confinement {
     fn objection(&self, identities: &[Identity], path: &str, access: PathAccess) -> Option<Objection<'_>> {
         let path = if path.is_empty() { "/" } else { path };
         let own = self.rules_of(identities);
-        let is_removed = own.clone().any(|(_, rule)| rule.mode == AppMode::Removed);
-        if !is_removed && own.clone().any(|(_, rule)| grants(rule, path, access)) {
+        let is_removed = own.clone().any(|NamedRule { rule, .. }| rule.mode == AppMode::Removed);
+        if !is_removed && own.clone().any(|NamedRule { rule, .. }| grants(rule, path, access)) {
             return None;
         }
 
@@ -177,7 +187,8 @@ impl Confinement {
         let affects_descendants = access == PathAccess::SetAcl || quota_subject.is_some();
         let candidates = if affects_descendants { &self.rules[..] } else { &[] };
         let top = without_limits_znode(subject);
-        let below = candidates.iter().filter(|(_, rule)| rule.paths.iter().any(|reserved| covers(top, reserved)));
+        let below =
+            candidates.iter().filter(|NamedRule { rule, .. }| rule.paths.iter().any(|reserved| covers(top, reserved)));
 
         let mut first_reported = None;
         for rule in own.into_iter().flatten().chain(owners).chain(below) {
@@ -196,14 +207,16 @@ impl Confinement {
     /// The fast path for reads. If this is true, [`AuthConfig::check_path`] would allow the read without a report. If it is false,
     /// the caller must ask there.
     #[inline]
-    pub(crate) fn is_plainly_readable(&self, standing: ClientStanding, path: &str) -> bool {
-        match standing {
-            ClientStanding::Unknown => false,
-            ClientStanding::Operator => true,
-            ClientStanding::Outsider => self.initials & initial_bit(path) == 0 || self.owners_of(path).next().is_none(),
-            ClientStanding::Application(index) => {
+    pub(crate) fn is_plainly_readable(&self, applicable_rules: ApplicableRules, path: &str) -> bool {
+        match applicable_rules {
+            ApplicableRules::Unknown => false,
+            ApplicableRules::Operator => true,
+            ApplicableRules::Outsider => {
+                self.initials & initial_bit(path) == 0 || self.owners_of(path).next().is_none()
+            }
+            ApplicableRules::Application(index) => {
                 let index = usize::from(u16::from_ne_bytes(index));
-                let Some((_, rule)) = self.rules.get(index) else { return false };
+                let Some(NamedRule { rule, .. }) = self.rules.get(index) else { return false };
                 let covers_path = |top: &String| covers(top, path);
                 rule.paths.iter().any(covers_path) || rule.read_paths.iter().any(covers_path)
             }
@@ -263,7 +276,7 @@ impl AuthConfig {
     /// Whether these are the identities of an application that was removed.
     #[must_use]
     pub fn is_locked_out(&self, identities: &[Identity]) -> bool {
-        self.confinement.rules_of(identities).any(|(_, rule)| rule.mode == AppMode::Removed)
+        self.confinement.rules_of(identities).any(|NamedRule { rule, .. }| rule.mode == AppMode::Removed)
             && !self.has_operator(identities)
     }
 
@@ -275,7 +288,10 @@ impl AuthConfig {
             return false;
         }
         let user = self.user(identity);
-        self.confinement.rules.iter().any(|(_, rule)| rule.scheme == DIGEST && digest::user_of(&rule.id) == user)
+        self.confinement
+            .rules
+            .iter()
+            .any(|NamedRule { rule, .. }| rule.scheme == DIGEST && digest::user_of(&rule.id) == user)
     }
 
     /// Whether the certificate with this id and this `notBefore` is revoked, or is that of a removed application.
@@ -309,14 +325,14 @@ impl AuthConfig {
     }
 
     /// Classifies a client for [`Confinement::is_plainly_readable`].
-    pub(crate) fn standing(&self, identities: &[Identity]) -> ClientStanding {
+    pub(crate) fn applicable_rules(&self, identities: &[Identity]) -> ApplicableRules {
         if self.has_operator(identities) {
-            return ClientStanding::Operator;
+            return ApplicableRules::Operator;
         }
-        let Some(first_rule) = self.confinement.indexes_of(identities).next() else { return ClientStanding::Outsider };
+        let Some(first_rule) = self.confinement.indexes_of(identities).next() else { return ApplicableRules::Outsider };
         match u16::try_from(first_rule) {
-            Ok(index) if !self.is_locked_out(identities) => ClientStanding::Application(index.to_ne_bytes()),
-            _ => ClientStanding::Unknown,
+            Ok(index) if !self.is_locked_out(identities) => ApplicableRules::Application(index.to_ne_bytes()),
+            _ => ApplicableRules::Unknown,
         }
     }
 
@@ -330,7 +346,7 @@ impl AuthConfig {
     /// mode `report`, the write goes ahead and a violation is counted.
     pub(crate) fn enforces_quota(&self, metrics: &OverloadMetrics, top: &str) -> bool {
         let mut owners = self.confinement.by_path.get(top).into_iter().flatten().map(|at| &self.confinement.rules[*at]);
-        let Some((name, rule)) = owners.next() else { return true };
+        let Some(NamedRule { name, rule }) = owners.next() else { return true };
         if rule.mode == AppMode::Report {
             metrics.note_violation(name, false, || format!("a write exceeds the quota of {top:.200}"));
             return false;

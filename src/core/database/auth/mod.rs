@@ -17,8 +17,8 @@ mod settings_in_force;
 mod x509;
 
 pub use acl_fix_up::{AclRefusal, redact};
-pub(crate) use confinement::ClientStanding;
-pub use confinement::{Confinement, PathAccess};
+pub(crate) use confinement::ApplicableRules;
+pub use confinement::{Confinement, NamedRule, PathAccess};
 pub use ensemble::{EnsembleNames, IntendedEnsemble};
 pub use identity::{Identities, Identity, java_address};
 pub use operator_action::is_operator_action;

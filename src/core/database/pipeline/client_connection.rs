@@ -38,7 +38,7 @@ use super::early_refusal::RefusalReason;
 use super::read::{self, IfLong};
 use super::read_tally::ReadTally;
 use super::statistics::{ConnectionStatistics, RequestTimes, ServerStatistics};
-use crate::database::auth::{AuthConfig, ClientStanding, Identities, Identity};
+use crate::database::auth::{ApplicableRules, AuthConfig, Identities, Identity};
 use crate::database::session::Heartbeat;
 use crate::database::watch::WatcherId;
 use crate::metrics::{AdvancedSummary, CachedNamespace};
@@ -108,9 +108,9 @@ impl HasId for ClientConnection {
 pub struct ConnectionState {
     phase: ConnectionPhase,
     /// Whether the connection is closed without sending the rest.
-    is_cut: bool,
+    is_aborted: bool,
     /// Whether it takes no more requests, and closes when those in flight are answered.
-    pub(super) is_dismissed: bool,
+    pub(super) closes_when_idle: bool,
     /// Whether it is a TLS connection.
     secure: bool,
     /// Whether the client has asked for the features of ClickHouse Keeper.
@@ -119,7 +119,7 @@ pub struct ConnectionState {
     timeout: SessionTimeout,
     identities: Identities,
     /// Which rules of applications apply to `identities`. It is cached, so that a read need not search the rules.
-    pub(super) applicable_rules: ClientStanding,
+    pub(super) applicable_rules: ApplicableRules,
     /// The `Database::auth_version` for which `applicable_rules` was computed; 0 if it has to be computed again.
     pub(super) applicable_rules_version: u32,
     /// Created with the first write: most connections only read, and stay small.
@@ -198,14 +198,14 @@ impl ClientConnection {
     ) -> Arc<Self> {
         let state = ConnectionState {
             phase: ConnectionPhase::New,
-            is_cut: false,
-            is_dismissed: false,
+            is_aborted: false,
+            closes_when_idle: false,
             secure: false,
             is_clickhouse: false,
             session: SessionId::NONE,
             timeout: SessionTimeout(0),
             identities,
-            applicable_rules: ClientStanding::Unknown,
+            applicable_rules: ApplicableRules::Unknown,
             applicable_rules_version: 0,
             queue: None,
             heartbeat: None,
@@ -306,7 +306,7 @@ impl ClientConnection {
         let mut state = self.lock();
         state.push_connect_response(&ConnectResponse::invalid(read_only));
         self.statistics.sent();
-        state.close()
+        state.close_after_sending()
     }
 }
 
@@ -325,8 +325,8 @@ impl ConnectionState {
 
     /// Whether the connection is closed without sending the rest.
     #[must_use]
-    pub const fn is_cut(&self) -> bool {
-        self.is_cut
+    pub const fn is_aborted(&self) -> bool {
+        self.is_aborted
     }
 
     /// Whether the client has asked for the features of ClickHouse Keeper.
@@ -413,7 +413,7 @@ impl ConnectionState {
     /// Sends text without a frame, then closes the connection: the response to a four-letter word.
     pub fn send_text_and_close(&mut self, text: &[u8]) -> Option<Waker> {
         self.out.extend_from_slice(text);
-        self.close()
+        self.close_after_sending()
     }
 
     /// Reads nothing more until the response to a four-letter word is ready.
@@ -457,8 +457,8 @@ impl ConnectionState {
     }
 
     /// Closes the connection after sending the output buffer. Waiting requests are dropped.
-    pub fn close(&mut self) -> Option<Waker> {
-        let is_withheld = self.is_held() && !self.is_cut;
+    pub fn close_after_sending(&mut self) -> Option<Waker> {
+        let is_withheld = self.is_held() && !self.is_aborted;
         self.phase = if is_withheld { ConnectionPhase::Held { closes: true } } else { ConnectionPhase::Closing };
         if let Some(queue) = &mut self.queue {
             queue.clear();
@@ -467,29 +467,29 @@ impl ConnectionState {
     }
 
     /// Closes the connection between two requests, so that every request that was executed gets its response.
-    pub fn dismiss(&mut self) -> Option<Waker> {
-        self.is_dismissed = true;
+    pub fn close_when_idle(&mut self) -> Option<Waker> {
+        self.closes_when_idle = true;
         self.take_waker()
     }
 
     /// Closes the connection at once, without sending the rest.
-    pub fn cut(&mut self) -> Option<Waker> {
-        self.is_cut = true;
+    pub fn abort(&mut self) -> Option<Waker> {
+        self.is_aborted = true;
         self.out = Vec::new();
         if let Some(queue) = &mut self.queue {
             queue.chunks = Default::default();
         }
-        self.close()
+        self.close_after_sending()
     }
 
-    /// Like [`ConnectionState::cut`], but the waker stays for the caller's next `take_waker`.
-    pub(super) fn cut_unwoken(&mut self) {
-        self.waker = self.cut();
+    /// Like [`ConnectionState::abort`], but the waker stays for the caller's next `take_waker`.
+    pub(super) fn abort_unwoken(&mut self) {
+        self.waker = self.abort();
     }
 
-    /// Like [`ConnectionState::close`], but the waker stays for the caller's next `take_waker`.
-    pub(super) fn close_unwoken(&mut self) {
-        self.waker = self.close();
+    /// Like [`ConnectionState::close_after_sending`], but the waker stays for the caller's next `take_waker`.
+    pub(super) fn close_after_sending_unwoken(&mut self) {
+        self.waker = self.close_after_sending();
     }
 
     #[inline]
@@ -575,14 +575,14 @@ fn end_of_lease(connection: &ClientConnection, state: &mut ConnectionState) {
         client = %connection.address(), session = %state.session,
         "closing a client's connection: no leader has confirmed its session within the session timeout"
     );
-    state.cut_unwoken();
+    state.abort_unwoken();
 }
 
 /// Handles the end of a socket: nothing more is sent, and the watches of the connection are removed.
 pub fn disconnect(database: &Database, connection: &ClientConnection) {
     connection.statistics.unread.forget(connection.id);
     let mut state = connection.lock();
-    let _closed_already = state.cut();
+    let _closed_already = state.abort();
     if let Some(watcher) = state.watcher.take() {
         database.forget_watcher(watcher);
     }

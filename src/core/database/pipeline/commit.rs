@@ -262,7 +262,8 @@ impl InFlight {
     /// unless the same client waits for one of them.
     pub fn sync(
         &mut self,
-        (request, barrier): (SyncRequest, SyncBarrier),
+        request: SyncRequest,
+        barrier: SyncBarrier,
         stuck: bool,
         database: &Database,
         now: Now,
@@ -494,7 +495,7 @@ fn answer_client(
     record: impl FnOnce(&mut Vec<u8>),
 ) {
     match origin {
-        Origin::Claim(connection) if error == ErrorCode::SESSION_MOVED => wake.extend(connection.lock().cut()),
+        Origin::Claim(connection) if error == ErrorCode::SESSION_MOVED => wake.extend(connection.lock().abort()),
         Origin::Claim(connection) => wake.extend(connection.claim_is_committed()),
         Origin::NoClientRecorded => {}
         Origin::Connect { connection, session, timeout, heartbeat, read_only, asked_at } => {
@@ -547,7 +548,7 @@ fn answer_request(
     }
     if header.error == ErrorCode::SESSION_MOVED {
         // The client has moved its session to another server, and must get nothing more from this one.
-        wake.extend(state.cut());
+        wake.extend(state.abort());
         return;
     }
     if header.error == ErrorCode::OK {
@@ -556,7 +557,7 @@ fn answer_request(
     let kind = if request.op == OpCode::SYNC { AdvancedSummary::readlatency } else { AdvancedSummary::updatelatency };
     state.push_reply(statistics, Some(kind), times_of(request, now), header, record);
     if request.op == OpCode::CLOSE_SESSION {
-        wake.extend(state.close());
+        wake.extend(state.close_after_sending());
         return;
     }
     let reads = answer_waiting(database, connection, &mut state, now.instant, None);

@@ -21,7 +21,7 @@ use crate::database::tree::{ChangeListener, Tree, TreeChange, WalkProgress};
 use crate::database::watch::{WatchKind, WatchTable, WatcherId};
 use crate::metrics::{CachedNamespace, Counter, Metrics, Namespaces, OverloadMetrics};
 use crate::time::{AtomicOptionInstant, Instant, SessionTimeout, WallTime};
-use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::ids::{SessionId, SnapshotId, Zxid};
 use crate::wire::proto::{EventType, Perms, Stat, StoredAcl, put_event};
 use crate::wire::txn::{LogEntry, Txn, TxnDigest};
 
@@ -72,7 +72,7 @@ pub struct Database {
 /// The snapshot that is being written to a file.
 #[derive(Clone, Copy, Debug)]
 struct FileSnapshot {
-    number: u64,
+    snapshot: SnapshotId,
     /// Whether the next snapshot is due, and waits for this one.
     is_awaited: bool,
 }
@@ -277,8 +277,8 @@ impl Database {
         self.leader_knows_clickhouse
     }
 
-    /// Records the capabilities of the new leader, which may be this server.
-    pub const fn follow(&mut self, leader_knows_clickhouse: bool) {
+    /// Records whether the new leader, which may be this server, has the features of ClickHouse Keeper.
+    pub const fn set_leader_knows_clickhouse(&mut self, leader_knows_clickhouse: bool) {
         self.leader_knows_clickhouse = leader_knows_clickhouse;
     }
 
@@ -410,29 +410,29 @@ impl Database {
         }
     }
 
-    /// Begins a snapshot of the current database for a file, and returns its number. Returns `None` while another snapshot file
+    /// Begins a snapshot of the current database for a file, and returns its id. Returns `None` while another snapshot file
     /// is being written.
-    pub fn begin_snapshot(&mut self, out: &mut Vec<u8>) -> Option<u64> {
+    pub fn begin_snapshot(&mut self, out: &mut Vec<u8>) -> Option<SnapshotId> {
         if let Some(running) = &mut self.file_snapshot {
             running.is_awaited = true;
             return None;
         }
-        let number = self.begin_transfer(out);
-        self.file_snapshot = Some(FileSnapshot { number, is_awaited: false });
-        Some(number)
+        let snapshot = self.begin_transfer(out);
+        self.file_snapshot = Some(FileSnapshot { snapshot, is_awaited: false });
+        Some(snapshot)
     }
 
-    /// Begins a snapshot of the current database for a learner, and returns its number. It waits for no other snapshot.
-    pub fn begin_transfer(&mut self, out: &mut Vec<u8>) -> u64 {
+    /// Begins a snapshot of the current database for a learner, and returns its id. It waits for no other snapshot.
+    pub fn begin_transfer(&mut self, out: &mut Vec<u8>) -> SnapshotId {
         self.last_snapshot += 1;
         let sessions = self.sessions.iter().map(|(&id, &timeout)| (id, timeout.0));
         self.tree.begin_walk(self.last_snapshot, sessions, out);
-        self.last_snapshot
+        SnapshotId(self.last_snapshot)
     }
 
     /// Encodes the next part of a snapshot; see [`Tree::walk`].
-    pub fn continue_snapshot(&self, number: u64, bytes_max: usize, out: &mut Vec<u8>) -> WalkProgress {
-        self.tree.walk(number, bytes_max, out)
+    pub fn continue_snapshot(&self, snapshot: SnapshotId, bytes_max: usize, out: &mut Vec<u8>) -> WalkProgress {
+        self.tree.walk(snapshot.0, bytes_max, out)
     }
 
     /// Whether a snapshot file is being written.
@@ -451,9 +451,9 @@ impl Database {
     }
 
     /// Ends a snapshot.
-    pub fn end_snapshot(&mut self, number: u64) {
-        self.file_snapshot.take_if(|running| running.number == number);
-        self.tree.end_walk(number);
+    pub fn end_snapshot(&mut self, snapshot: SnapshotId) {
+        self.file_snapshot.take_if(|running| running.snapshot == snapshot);
+        self.tree.end_walk(snapshot.0);
     }
 }
 

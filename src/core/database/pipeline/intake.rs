@@ -153,7 +153,7 @@ impl IntakeContext<'_> {
         }
         let is_full =
             state.waiting() >= WAITING_MAX || state.waiting_bytes() >= WAITING_BYTES_MAX || state.expects_much();
-        if is_full || state.is_dismissed { Some(WaitReason::OwnWrites) } else { None }
+        if is_full || state.closes_when_idle { Some(WaitReason::OwnWrites) } else { None }
     }
 
     /// Like [`Self::pause`], for the first request of a pass. `globalOutstandingLimit` applies only to that one, and only if the
@@ -258,12 +258,12 @@ impl IntakePass<'_> {
         if self.has_heard && self.outcome.frames == 0 && self.state.is_open() {
             keep_alive(self.database, self.context.connection, &mut self.state, now);
         }
-        if self.state.is_dismissed && self.state.phase() == ConnectionPhase::Open && self.state.waiting() == 0 {
+        if self.state.closes_when_idle && self.state.phase() == ConnectionPhase::Open && self.state.waiting() == 0 {
             // The client has its whole session timeout to reconnect, however long ago its last ping was.
             if let Some(heartbeat) = self.state.heartbeat() {
                 heartbeat.touch(now);
             }
-            self.state.close_unwoken();
+            self.state.close_after_sending_unwoken();
         }
         self.outcome.readable = if takes_frames(&self.state) { self.plan_next_pass(now) } else { 0 };
         self.intake.waiting.take_if(|waiting| waiting.is_idle());
@@ -370,7 +370,7 @@ impl IntakePass<'_> {
             client = %self.context.connection.address(), length = announced, max,
             "closing a client connection: a request is longer than jute.maxbuffer allows, or its length is negative"
         );
-        self.state.cut();
+        self.state.abort();
         None
     }
 

@@ -151,13 +151,7 @@ impl TxnPreparer {
     }
 
     /// Prepares a client's write.
-    pub fn request(
-        &mut self,
-        now: Now,
-        tree: &Tree,
-        requester: Requester<'_>,
-        (op, body): (OpCode, &[u8]),
-    ) -> Prepared {
+    pub fn request(&mut self, now: Now, tree: &Tree, requester: Requester<'_>, op: OpCode, body: &[u8]) -> Prepared {
         let request = match Request::decode(op, body) {
             Ok((_, request)) => request,
             // As in Apache, a malformed multi takes a zxid (CL-22), but not one with a null ACL.

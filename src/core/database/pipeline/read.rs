@@ -61,7 +61,7 @@ pub(super) fn answer(
         // Clients may not use this op code (client-protocol.md 5.2).
         let header = ReplyHeader { xid: request.header.xid, zxid: Zxid(-1), error: ErrorCode::UNIMPLEMENTED };
         state.push_reply(statistics, LATENCY, times, header, |_| ());
-        state.close_unwoken();
+        state.close_after_sending_unwoken();
         return true;
     }
     match &Request::decode(op, request.body) {
@@ -465,7 +465,7 @@ impl<'a> ReadContext<'a> {
     fn check_rules(&self, state: &mut ConnectionState, path: &str, access: PathAccess) -> Result<(), ErrorCode> {
         let auth = self.database.auth();
         if state.applicable_rules_version != self.database.auth_version {
-            state.applicable_rules = auth.standing(state.identities());
+            state.applicable_rules = auth.applicable_rules(state.identities());
             state.applicable_rules_version = self.database.auth_version;
         }
         let is_plain = auth.confinement.is_plainly_readable(state.applicable_rules, path);

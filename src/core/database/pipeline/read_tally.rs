@@ -59,6 +59,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::database::pipeline::{LatencyTotals, ResponseBytes};
     use crate::metrics::{Counter, Metrics};
 
     #[test]
@@ -76,7 +77,9 @@ mod tests {
         drop(tally);
         let counters = [Counter::op_count_get_data, Counter::op_count_exists, Counter::response_bytes];
         assert_eq!(counters.map(|counter| metrics.counter(counter)), [5, 1, 1114]);
-        assert_eq!((statistics.packets_sent(), statistics.response_bytes()), (6, (40, 10, 900)));
-        assert_eq!((statistics.latencies(), statistics.latency().max_ms), ((6, 22), 7));
+        assert_eq!(statistics.packets_sent(), 6);
+        assert_eq!(statistics.response_bytes(), ResponseBytes { last: 40, min: 10, max: 900 });
+        assert_eq!(statistics.latencies(), LatencyTotals { count: 6, sum_ms: 22 });
+        assert_eq!(statistics.latency().max_ms, 7);
     }
 }

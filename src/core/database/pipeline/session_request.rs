@@ -30,12 +30,12 @@ pub fn receive_connect_request(
     admit: impl FnOnce(SessionId) -> bool,
 ) -> Option<SessionRequest> {
     let Ok((_, request)) = ConnectRequest::decode(frame) else {
-        state.cut();
+        state.abort();
         return None;
     };
     let is_admitted = admit(request.session);
     if !is_admitted || !knows_what_client_has_seen(database, client, &request) {
-        state.cut();
+        state.abort();
         return None;
     }
     state.connecting();

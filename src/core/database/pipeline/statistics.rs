@@ -59,6 +59,26 @@ pub struct Latency {
     pub max_ms: u64,
 }
 
+/// The times from a request to its reply, added up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LatencyTotals {
+    /// The number of requests.
+    pub count: u64,
+    /// The sum of their latencies, ms.
+    pub sum_ms: u64,
+}
+
+/// Sizes of replies, bytes. Each is -1 before the first reply.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ResponseBytes {
+    /// The last reply.
+    pub last: i64,
+    /// The smallest reply.
+    pub min: i64,
+    /// The largest reply.
+    pub max: i64,
+}
+
 /// What the statistics need to know of a request that is being answered.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RequestTimes {
@@ -257,32 +277,36 @@ impl ServerStatistics {
     /// Times from a request to its reply, for reads and updates together.
     #[must_use]
     pub fn latency(&self) -> Latency {
-        let (count, sum) = self.latencies();
+        let LatencyTotals { count, sum_ms } = self.latencies();
         // The metrics may have been reset meanwhile.
         let count = count.saturating_sub(self.latency_count_at_reset.load(Relaxed));
-        let sum = sum.saturating_sub(self.latency_sum_at_reset.load(Relaxed));
+        let sum_ms = sum_ms.saturating_sub(self.latency_sum_at_reset.load(Relaxed));
         if count == 0 {
             return Latency { min_ms: 0, mean_ms: 0.0, max_ms: 0 };
         }
         Latency {
             min_ms: self.latency_min_ms.load(Relaxed),
-            mean_ms: sum as f64 / count as f64,
+            mean_ms: sum_ms as f64 / count as f64,
             max_ms: self.latency_max_ms.load(Relaxed),
         }
     }
 
-    /// Number and sum (ms) of the latencies since the last reset of the metrics.
+    /// The latencies since the last reset of the metrics.
     #[must_use]
-    pub fn latencies(&self) -> (u64, u64) {
+    pub fn latencies(&self) -> LatencyTotals {
         let reads = self.metrics.advanced(AdvancedSummary::readlatency);
         let updates = self.metrics.advanced(AdvancedSummary::updatelatency);
-        (reads.count() + updates.count(), reads.sum() + updates.sum())
+        LatencyTotals { count: reads.count() + updates.count(), sum_ms: reads.sum() + updates.sum() }
     }
 
-    /// Last, smallest and largest reply, bytes; -1 before the first.
+    /// The sizes of the replies since the last reset.
     #[must_use]
-    pub fn response_bytes(&self) -> (i64, i64, i64) {
-        (self.response_last.load(Relaxed), self.response_min.load(Relaxed), self.response_max.load(Relaxed))
+    pub fn response_bytes(&self) -> ResponseBytes {
+        ResponseBytes {
+            last: self.response_last.load(Relaxed),
+            min: self.response_min.load(Relaxed),
+            max: self.response_max.load(Relaxed),
+        }
     }
 
     /// `srst`: resets the statistics. If the metrics are reset as well, that has to be done first.
@@ -291,9 +315,9 @@ impl ServerStatistics {
         self.packets_sent.store(0, Relaxed);
         self.latency_min_ms.store(u64::MAX, Relaxed);
         self.latency_max_ms.store(0, Relaxed);
-        let (count, sum) = self.latencies();
+        let LatencyTotals { count, sum_ms } = self.latencies();
         self.latency_count_at_reset.store(count, Relaxed);
-        self.latency_sum_at_reset.store(sum, Relaxed);
+        self.latency_sum_at_reset.store(sum_ms, Relaxed);
         for size in [&self.response_last, &self.response_min, &self.response_max] {
             size.store(-1, Relaxed);
         }

@@ -142,7 +142,7 @@ impl UnreadResponses {
         drop(holders);
         for Holder { connection, memory, .. } in &stalled {
             self.own.fetch_sub(memory.own, Relaxed);
-            wake.extend(connection.lock().cut());
+            wake.extend(connection.lock().abort());
         }
         if let Some(Holder { connection, memory, .. }) = stalled.first() {
             warn!(
@@ -221,7 +221,7 @@ impl UnreadResponses {
                 break;
             }
             debug!(client = %connection.address(), bytes, "closing a connection with many unread bytes");
-            wake.extend(connection.lock().cut());
+            wake.extend(connection.lock().abort());
             self.forget(*id);
             connections += 1;
         }
@@ -267,7 +267,7 @@ mod tests {
         let mut second = |left: usize| {
             unread.set(&slow, own(left), true, &mut wake);
             unread.close_stalled(&mut wake);
-            [&slow, &stalled].map(|connection| connection.lock().is_cut())
+            [&slow, &stalled].map(|connection| connection.lock().is_aborted())
         };
         assert!((0..10).all(|read| second(199_990 + read) == [false, false]));
         assert!(!unread.find_room(50_000, false));

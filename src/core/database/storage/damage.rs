@@ -67,10 +67,10 @@ pub(super) fn is_intact_record(disk: &dyn Disk, file: &str, offset: u64) -> io::
     }
     let (mut sum, mut buffer) = (simd_adler32::Adler32::new(), vec![0; 64 << 10]);
     while length > 0 {
-        let piece = &mut buffer[..length.min(64 << 10)];
-        source.read_exact(piece)?;
-        sum.write(piece);
-        length -= piece.len();
+        let chunk = &mut buffer[..length.min(64 << 10)];
+        source.read_exact(chunk)?;
+        sum.write(chunk);
+        length -= chunk.len();
     }
     source.read_exact(&mut buffer[..1])?;
     Ok(buffer[0] == END && u64::from(sum.finish()) == expected)

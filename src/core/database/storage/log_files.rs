@@ -76,11 +76,11 @@ pub fn is_blank(disk: &dyn Disk, file: &LogFile) -> io::Result<bool> {
         return Ok(false);
     }
     let mut source = disk.open(Dir::Logs, &file.name, 0)?;
-    let mut piece = vec![0; 64 << 10];
+    let mut chunk = vec![0; 64 << 10];
     loop {
-        match source.read(&mut piece)? {
+        match source.read(&mut chunk)? {
             0 => return Ok(true),
-            count if piece[..count].iter().any(|b| *b != 0) => return Ok(false),
+            count if chunk[..count].iter().any(|b| *b != 0) => return Ok(false),
             _ => {}
         }
     }

@@ -432,7 +432,7 @@ fn repeated_records_are_skipped_by_every_reader() {
         let Ok(TxnsAfter::Found(part)) = find_txns_after(&disk, Zxid(from), &history, None, u64::MAX, max) else {
             panic!("no backup of {files:?} after {from}")
         };
-        let bytes: u64 = part.pieces.iter().map(|piece| piece.end - piece.start).sum();
+        let bytes: u64 = part.chunks.iter().map(|chunk| chunk.end - chunk.start).sum();
         assert_eq!(bytes as usize, expected.len() * record(1).len(), "{files:?}");
     }
 }

@@ -12,7 +12,7 @@ use super::txn_log::{LogError, LogFault};
 use crate::wire::ids::Zxid;
 
 /// Bytes of a snapshot that are read at once.
-const PIECE_BYTES: u64 = 64 << 10;
+const CHUNK_BYTES: u64 = 64 << 10;
 
 /// Checks that the newest snapshot is intact, and that the log leads from there to `durable`. Later txns may be in the middle of
 /// being written, and are not looked at. Returns what is damaged.
@@ -36,7 +36,7 @@ fn is_intact(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<bool> {
     let mut source = file.compression.reader(disk.open(Dir::Snapshots, &file.name, 0)?);
     let (mut sum, mut unsummed) = (simd_adler32::Adler32::new(), Vec::new());
     loop {
-        match source.by_ref().take(PIECE_BYTES).read_to_end(&mut unsummed) {
+        match source.by_ref().take(CHUNK_BYTES).read_to_end(&mut unsummed) {
             Ok(0) => return Ok(unsummed == [&u64::from(sum.finish()).to_be_bytes()[..], FILE_END].concat()),
             Ok(_) => {}
             Err(error) if error.raw_os_error().is_some() && !is_media_error(&error) => return Err(error),

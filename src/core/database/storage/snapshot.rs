@@ -264,7 +264,7 @@ impl<R: Read> ChecksumReader<R> {
     }
 }
 
-/// Writes a snapshot file: the header, the body in pieces of any size, the checksums and the trailer.
+/// Writes a snapshot file: the header, the body in chunks of any size, the checksums and the trailer.
 pub struct SnapshotWriter<W: Write> {
     out: Compressor<W>,
     sum: simd_adler32::Adler32,
@@ -284,20 +284,20 @@ impl<W: Write> SnapshotWriter<W> {
         Ok(Self { out: compression.writer(out)?, sum: simd_adler32::Adler32::new(), pending })
     }
 
-    /// Writes the next piece of the body. A piece can end inside a record.
+    /// Writes the next chunk of the body. A chunk can end inside a record.
     ///
     /// # Errors
     /// See [`begin`](Self::begin).
-    pub fn write_body(&mut self, piece: &[u8]) -> io::Result<()> {
-        if self.pending.len() + piece.len() > PENDING_BYTES_MAX {
+    pub fn write_body(&mut self, chunk: &[u8]) -> io::Result<()> {
+        if self.pending.len() + chunk.len() > PENDING_BYTES_MAX {
             self.flush()?;
         }
-        if piece.len() < PENDING_BYTES_MAX {
-            self.pending.extend_from_slice(piece);
+        if chunk.len() < PENDING_BYTES_MAX {
+            self.pending.extend_from_slice(chunk);
             return Ok(());
         }
-        self.sum.write(piece);
-        self.out.write_all(piece)
+        self.sum.write(chunk);
+        self.out.write_all(chunk)
     }
 
     /// Writes the checksum of the body and the trailer, and returns the file, which is not flushed yet.
@@ -343,7 +343,7 @@ pub(super) const CHECKSUM_LENGTH: usize = 8 + FILE_END.len();
 const LAST_ZXID_LENGTH: usize = 8 + CHECKSUM_LENGTH;
 /// Room for three checksums, a zxid, and a digest as long as its text form can be.
 const TRAILER_LENGTH_MAX: usize = 256;
-/// Small pieces are joined up to this size. With more, a snapshot that is written slowly would reach the disk in bursts.
+/// Small chunks are joined up to this size. With more, a snapshot that is written slowly would reach the disk in bursts.
 const PENDING_BYTES_MAX: usize = 16 << 10;
 
 #[cfg(test)]
@@ -379,7 +379,7 @@ mod tests {
 
     fn write(compression: Compression, trailer: &Trailer) -> Vec<u8> {
         let mut writer = SnapshotWriter::begin(Vec::new(), compression).expect("memory");
-        body().chunks(300_001).for_each(|piece| writer.write_body(piece).expect("memory"));
+        body().chunks(300_001).for_each(|chunk| writer.write_body(chunk).expect("memory"));
         writer.finish(trailer).expect("memory")
     }
 

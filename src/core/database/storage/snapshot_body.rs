@@ -1,6 +1,6 @@
 //! The body of a snapshot: sessions, ACL table, znodes and a terminator (storage.md 3.2).
 //!
-//! A leader sends the same bytes after SNAP. So the parser accepts pieces of any size and tells when it needs more: it
+//! A leader sends the same bytes after SNAP. So the parser accepts chunks of any size and tells when it needs more: it
 //! works for files and for sockets.
 
 use std::fmt;
@@ -74,7 +74,7 @@ pub enum BodyProgress {
     Done,
 }
 
-/// Parses a body piece by piece.
+/// Parses a body chunk by chunk.
 #[derive(Debug, Default)]
 pub struct SnapshotBodyReader {
     section: Section,
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_can_be_parsed_in_pieces_of_any_size() {
+    fn a_body_can_be_parsed_in_chunks_of_any_size() {
         let body = body(&["", "/a", "/\u{1f600}"]);
         let mut at_once = Seen::default();
         assert_eq!(SnapshotBodyReader::new().read(&body, &mut at_once), Ok((body.len(), BodyProgress::Done)));

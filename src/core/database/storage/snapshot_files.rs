@@ -78,7 +78,7 @@ fn has_its_ends(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<bool> {
 
 /// Writes a snapshot and returns its size in bytes. An error or a crash leaves no file under this name, not even a partial one.
 ///
-/// `body` is called once. It writes the body of the snapshot (storage.md 3.2) in pieces of any size and returns the
+/// `body` is called once. It writes the body of the snapshot (storage.md 3.2) in chunks of any size and returns the
 /// trailer.
 ///
 /// # Errors

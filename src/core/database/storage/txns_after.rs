@@ -15,8 +15,8 @@ use super::snapshot_files::{SnapshotFile, list_snapshots};
 use super::txn_log::{LogError, LogFault, LogReader, LogStep};
 use crate::wire::ids::{Epoch, Zxid};
 
-/// The maximum number of pieces in one result. Each is an open file later.
-const PIECES_MAX: usize = 64;
+/// The maximum number of chunks in one result. Each is an open file later.
+const CHUNKS_MAX: usize = 64;
 
 /// What a server knows of its history at one point in time.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -49,12 +49,12 @@ pub struct LogPart {
     /// The last txn.
     pub last: RecordPosition,
     /// Their records, in order.
-    pub pieces: Vec<LogPiece>,
+    pub chunks: Vec<LogChunk>,
 }
 
 /// A part of a log file that consists of whole records.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LogPiece {
+pub struct LogChunk {
     /// The name of the file.
     pub file: String,
     /// The start of the first record, in bytes.
@@ -192,22 +192,22 @@ impl LogSearch<'_> {
     fn add(&mut self, zxid: Zxid, reader: &BoxedLogReader) {
         let (start, end) = (reader.offset(), reader.record_end());
         let last = RecordPosition { zxid, file: reader.file().to_owned(), offset: start };
-        let new = || LogPiece { file: reader.file().to_owned(), start, end };
+        let new = || LogChunk { file: reader.file().to_owned(), start, end };
         match &mut self.part {
-            None => self.part = Some(LogPart { first: zxid, last, pieces: vec![new()] }),
+            None => self.part = Some(LogPart { first: zxid, last, chunks: vec![new()] }),
             Some(_) if self.bytes + (end - start) > self.bytes_max => {
                 self.is_full = true;
                 return;
             }
             Some(part) => {
-                let count = part.pieces.len();
-                match part.pieces.last_mut() {
-                    Some(piece) if piece.file == reader.file() && piece.end == start => piece.end = end,
-                    _ if count == PIECES_MAX => {
+                let count = part.chunks.len();
+                match part.chunks.last_mut() {
+                    Some(chunk) if chunk.file == reader.file() && chunk.end == start => chunk.end = end,
+                    _ if count == CHUNKS_MAX => {
                         self.is_full = true;
                         return;
                     }
-                    _ => part.pieces.push(new()),
+                    _ => part.chunks.push(new()),
                 }
                 part.last = last;
             }
@@ -348,9 +348,9 @@ mod tests {
         let TxnsAfter::Found(part) = result else { panic!("{result:?}") };
         let mut bytes = Vec::new();
         put_header(&mut bytes);
-        for piece in &part.pieces {
-            let file = disk.get(Dir::Logs, &piece.file).expect("there");
-            bytes.extend_from_slice(&file[piece.start as usize..piece.end as usize]);
+        for chunk in &part.chunks {
+            let file = disk.get(Dir::Logs, &chunk.file).expect("there");
+            bytes.extend_from_slice(&file[chunk.start as usize..chunk.end as usize]);
         }
         let mut reader = LogReader::open(&bytes[..], "answer", 1 << 20).expect("a header");
         let mut zxids = Vec::new();

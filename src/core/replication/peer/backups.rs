@@ -13,6 +13,15 @@ use crate::replication::zab::EpochHistory;
 use crate::time::Now;
 use crate::wire::ids::Zxid;
 
+/// How far the txns in a server's log are committed and applied.
+#[derive(Clone, Copy, Debug)]
+pub struct LogProgress {
+    /// The last txn that is known to be committed.
+    pub committed: Zxid,
+    /// The last txn in the database.
+    pub applied: Zxid,
+}
+
 /// How far the history of a server reaches.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HistoryExtent {
@@ -55,14 +64,17 @@ impl QuorumPeer {
         if self.writes_snapshots() { self.core.begin_asked() } else { None }
     }
 
-    /// From now on a snapshot is due after `bytes` of txns at the latest, so that the logs fit on the disk. Returns the last txn
-    /// that is known to be committed and the last one in the database; `None` if this server keeps nothing on disk.
-    pub fn limit_log(&mut self, bytes: u64) -> Option<(Zxid, Zxid)> {
+    /// From now on a snapshot is due after `bytes` of txns at the latest, so that the logs fit on the disk. Returns `None` if
+    /// this server keeps nothing on disk.
+    pub fn limit_log(&mut self, bytes: u64) -> Option<LogProgress> {
         self.core.limit_log(bytes);
         if !self.core.keeps_log() {
             return None;
         }
-        Some((self.core.provenance.known_committed, self.core.database.read().last_zxid()))
+        Some(LogProgress {
+            committed: self.core.provenance.known_committed,
+            applied: self.core.database.read().last_zxid(),
+        })
     }
 
     /// Begins a snapshot because the log waits for space, unless the snapshot at `newest` has everything. Returns whether one

@@ -43,6 +43,15 @@ pub struct DatabaseLoader {
     history_txns: usize,
 }
 
+/// The result of comparing the digests on disk with the tree's.
+#[derive(Clone, Copy, Debug)]
+pub struct DigestCounts {
+    /// How many digests were compared.
+    pub compared: u64,
+    /// How many digests differ.
+    pub mismatches: u64,
+}
+
 impl DatabaseLoader {
     /// An empty database. Of the txns that are replayed, the last `history_txns` are kept for learners.
     #[must_use]
@@ -79,8 +88,8 @@ impl DatabaseLoader {
 
     /// How many digests on disk were compared with the tree's, and how many of them differ.
     #[must_use]
-    pub fn digests(&self) -> (u64, u64) {
-        (self.compared, self.mismatches + u64::from(self.snapshot_differs))
+    pub fn digests(&self) -> DigestCounts {
+        DigestCounts { compared: self.compared, mismatches: self.mismatches + u64::from(self.snapshot_differs) }
     }
 
     /// Returns the database that replaces a server's, after its log was truncated.
@@ -234,12 +243,14 @@ mod tests {
             loading.snapshot_loaded(name, &Trailer { digest, last_zxid: Some(name) });
             let own = loading.database.digest().expect("digests are on");
             loading.apply(&entry(6, own + 1), &[]).expect("a txn");
-            assert_eq!(loading.digests(), if exact { (1, 1) } else { (0, 0) }, "{name:?} {digest:?}");
+            let DigestCounts { compared, mismatches } = loading.digests();
+            assert_eq!((compared, mismatches), if exact { (1, 1) } else { (0, 0) }, "{name:?} {digest:?}");
             loading.conclude();
             assert_eq!(loading.database.is_fuzzy, !exact);
             loading.apply(&entry(7, own), &[]).expect("a txn");
             loading.apply(&entry(8, own + 1), &[]).expect("a txn");
-            assert_eq!(loading.digests(), if exact { (3, 2) } else { (2, 1) }, "{name:?} {digest:?}");
+            let DigestCounts { compared, mismatches } = loading.digests();
+            assert_eq!((compared, mismatches), if exact { (3, 2) } else { (2, 1) }, "{name:?} {digest:?}");
             loading.conclude();
             assert!(!loading.database.is_fuzzy);
         }

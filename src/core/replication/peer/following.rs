@@ -422,7 +422,7 @@ impl Learner {
             // This leader would not keep the list up to date.
             core.provenance.unleased = None;
         }
-        core.database.write().follow(features.knows_clickhouse());
+        core.database.write().set_leader_knows_clickhouse(features.knows_clickhouse());
         self.accept_epoch(core, epoch)
     }
 

@@ -141,7 +141,7 @@ fn synchronise(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId, ep
         SyncPlan::Log { from, until } => {
             learner.stage = LearnerStage::ReadingLog { from, until };
             core.log.history.hold();
-            core.outbox.after_log(Output::ReadLog(link, from, until));
+            core.outbox.after_log(Output::ReadLog { link, after: from, before: until });
         }
         SyncPlan::Snap => {
             let database = Arc::clone(&core.database);

@@ -46,14 +46,14 @@ use crate::database::storage::repair::RepairStep;
 use crate::database::storage::snapshot::SnapshotDigest;
 use crate::replication::zab::{EnsembleRecord, LeaderMessage, LoggedTxn, Membership, Notification, Packet};
 use crate::time::{Instant, Millis, Now};
-use crate::wire::ids::{ConnectionId, Epoch, LinkId, SessionId, Sid, Zxid};
+use crate::wire::ids::{ConnectionId, Epoch, LinkId, SessionId, Sid, SnapshotId, Zxid};
 
 pub use self::core::{OracleAnswer, ProposalSizes, RepairState, VoterTooSmall};
 pub use crate::replication::zab::MemberCard;
-pub use backups::HistoryExtent;
+pub use backups::{HistoryExtent, LogProgress};
 pub use config::{EnsembleConfig, PeerConfig, PeerLimits, ReloadedSettings};
-pub use database_loader::DatabaseLoader;
-pub use repair::{ExpectedFiles, can_be_repaired};
+pub use database_loader::{DatabaseLoader, DigestCounts};
+pub use repair::{ExpectedFiles, MemberFiles, can_be_repaired};
 pub use role_status::{ExpirySets, LearnerStatus, Mode, MoveVerdict, PeerCounters, RoleStatus};
 pub use server::QuorumPeer;
 
@@ -68,24 +68,36 @@ pub enum Input {
     Disconnected(ConnectionId),
     /// The log is synced up to this txn.
     Durable(Durable),
-    /// Whether the log, or another file that a role needs, waits for space on its disk.
-    DiskFull(bool),
+    /// The log, or another file that a role needs, begins or ceases to wait for space on its disk.
+    DiskFull {
+        /// Whether it waits now.
+        is_full: bool,
+    },
     /// [`Output::SnapshotToLearner`] is done.
     SnapshotSent {
-        /// The number of the snapshot: [`SnapshotStart::walk`].
-        snapshot: u64,
+        /// The id from [`SnapshotStart::snapshot`].
+        snapshot: SnapshotId,
         /// Whether all of it was sent.
         is_complete: bool,
     },
-    /// [`Output::WriteSnapshot`] is done: the number of its tree walk, and up to where the file is synced. `None`: there is no
-    /// file.
-    SnapshotWritten(u64, Option<Durable>),
+    /// [`Output::WriteSnapshot`] is done.
+    SnapshotWritten {
+        /// The id from [`SnapshotStart::snapshot`].
+        snapshot: SnapshotId,
+        /// Up to where the file is synced. `None`: there is no file.
+        durable: Option<Durable>,
+    },
     /// The log file has reached its size limit, so a new one has to begin.
     LogFileFull,
     /// Another server has sent a notification on the election port.
     Notified(Sid, Notification),
     /// The election port of another server can be reached, or cannot any more.
-    Reachable(Sid, bool),
+    Reachable {
+        /// The other server.
+        server: Sid,
+        /// Whether it can be reached now.
+        is_reachable: bool,
+    },
     /// A learner has connected to the quorum port, or to `observerMasterPort`.
     LearnerConnected(LinkId),
     /// The next FOLLOWERINFO or OBSERVERINFO comes from an address in the `server.N` entry of the `myid` in it.
@@ -165,9 +177,15 @@ pub enum Output {
     /// Load the database from the files again, or stop if they end before this txn. Completion is reported with
     /// [`Input::Truncated`].
     Reload(Zxid),
-    /// Read the txns between these two from the log for a learner, without the two themselves. The log has to begin at or
-    /// before the first. Completion is reported with [`Input::LogRead`].
-    ReadLog(LinkId, Zxid, Zxid),
+    /// Read txns from the log for a learner. Completion is reported with [`Input::LogRead`].
+    ReadLog {
+        /// The connection of the learner.
+        link: LinkId,
+        /// Only txns after this one are read. The log has to begin at or before it.
+        after: Zxid,
+        /// Only txns before this one are read.
+        before: Zxid,
+    },
     /// Send a notification to another server on the election port.
     Notify(Sid, Notification),
     /// The members have changed: write them to disk before anything else is appended, and use the new addresses.
@@ -193,9 +211,18 @@ pub enum Output {
         /// The connection of the server that came later, and waits.
         waits: LinkId,
     },
-    /// Connect to this port of a server, to learn from it. An earlier connection is closed. Completion is reported with
-    /// [`Input::LeaderConnected`], or with [`Input::LeaderGone`] if TCP has not connected within this time.
-    Dial(LinkId, Sid, LearnerPort, Millis),
+    /// Connect to a server, to learn from it. An earlier connection is closed. Completion is reported with
+    /// [`Input::LeaderConnected`], or with [`Input::LeaderGone`] if TCP has not connected in time.
+    Dial {
+        /// The id for the new connection.
+        link: LinkId,
+        /// The server to connect to.
+        server: Sid,
+        /// Which of its ports.
+        port: LearnerPort,
+        /// How long TCP may take to connect.
+        timeout: Millis,
+    },
     /// Send these bytes to the leader.
     ToLeader(LinkId, Vec<u8>),
     /// Like [`Output::SignOfLifeForLearner`], for the leader.
@@ -228,7 +255,7 @@ impl Output {
     #[must_use]
     pub const fn file_work(&self) -> Option<FileWork> {
         match self {
-            Self::Append(_) | Self::RollLog | Self::WriteSnapshot(_) | Self::ReadLog(..) => Some(FileWork::Starts),
+            Self::Append(_) | Self::RollLog | Self::WriteSnapshot(_) | Self::ReadLog { .. } => Some(FileWork::Starts),
             Self::DiscardAbove(_)
             | Self::Repair(_)
             | Self::WriteEpoch(..)
@@ -243,7 +270,7 @@ impl Output {
             | Self::SnapshotToLearner(..)
             | Self::CloseLearner(_)
             | Self::DuplicateMyid { .. }
-            | Self::Dial(..)
+            | Self::Dial { .. }
             | Self::ToLeader(..)
             | Self::CloseLeader(_)
             | Self::SessionExpired(_)
@@ -269,8 +296,8 @@ pub enum LearnerPort {
 /// The beginning of a snapshot. A tree walk yields the rest.
 #[derive(Debug)]
 pub struct SnapshotStart {
-    /// The number of the tree walk, which also identifies the snapshot.
-    pub walk: u64,
+    /// Identifies the snapshot and its tree walk.
+    pub snapshot: SnapshotId,
     /// The last txn in the snapshot, which also names the file.
     pub zxid: Zxid,
     /// The tree's digest; `None` if digests are off.

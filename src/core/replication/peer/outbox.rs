@@ -64,7 +64,7 @@ impl Outbox {
 
     /// Closes a client's connection at once, without sending what waits there.
     pub(super) fn abort_client(&mut self, connection: &ClientConnection) {
-        self.wake.extend(connection.lock().cut());
+        self.wake.extend(connection.lock().abort());
     }
 
     /// Tells a client that the session which it asks for has expired, and closes its connection.
@@ -194,7 +194,7 @@ impl Outbox {
     pub(super) fn dial_leader(&mut self, link: LinkId, sid: Sid, port: LearnerPort, timeout: Millis) {
         self.send_to_leader.clear();
         self.leader = Some(link);
-        self.push(Output::Dial(link, sid, port, timeout));
+        self.push(Output::Dial { link, server: sid, port, timeout });
     }
 
     /// Closes the connection to the leader.

@@ -23,7 +23,16 @@ pub struct ExpectedFiles {
     /// The newest snapshot and the log lead at least to this txn.
     pub durable: Zxid,
     /// The epoch files and `ensembleRecord`; `None` on a standalone server.
-    pub member: Option<(Epochs, EnsembleRecord)>,
+    pub member: Option<MemberFiles>,
+}
+
+/// The contents of the files that only a member of an ensemble has.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MemberFiles {
+    /// `acceptedEpoch` and `currentEpoch`.
+    pub epochs: Epochs,
+    /// `ensembleRecord`.
+    pub record: EnsembleRecord,
 }
 
 impl QuorumPeer {
@@ -46,7 +55,11 @@ impl QuorumPeer {
         Some(ExpectedFiles {
             role_since: core.role_status.serving_since,
             durable: core.log.durable.zxid(),
-            member: if is_member { Some((core.epochs, core.provenance.record.clone())) } else { None },
+            member: if is_member {
+                Some(MemberFiles { epochs: core.epochs, record: core.provenance.record.clone() })
+            } else {
+                None
+            },
         })
     }
 

@@ -249,15 +249,15 @@ impl QuorumPeer {
                     Role::WindingUp { .. } | Role::Looking { .. } => {}
                 }
             }
-            Input::DiskFull(full) => self.disk_full(full)?,
+            Input::DiskFull { is_full } => self.disk_full(is_full)?,
             Input::SnapshotSent { snapshot, is_complete } => {
                 let learner = self.core.end_walk(snapshot);
                 if !is_complete && let Some(link) = learner {
                     self.close_learner(link, "the snapshot could not be sent");
                 }
             }
-            Input::SnapshotWritten(number, durable) => {
-                self.core.snapshot_written(number, durable);
+            Input::SnapshotWritten { snapshot, durable } => {
+                self.core.snapshot_written(snapshot, durable);
                 if let Role::Following(learner) = &mut self.role {
                     learner.snapshot_written(&mut self.core, now)?;
                 }
@@ -336,9 +336,9 @@ impl QuorumPeer {
                     election.receive(now, from, &notification, self.core.membership());
                 }
             }
-            Input::Reachable(sid, reachable) => {
+            Input::Reachable { server, is_reachable } => {
                 if let Some(election) = &mut self.election {
-                    election.reachable(sid, reachable);
+                    election.reachable(server, is_reachable);
                 }
             }
             Input::PeerInputPaused => {

@@ -51,7 +51,7 @@ fn apply_limits(core: &Core, prepare: &mut TxnPreparer, tree: &Tree) {
 impl WriteCoordinator {
     /// Begins after the txn `last`. All sessions get their full timeouts again, and no connection has them yet.
     pub(super) fn begin(core: &mut Core, now: Now, last: Zxid) -> Self {
-        core.database.write().follow(true);
+        core.database.write().set_leader_knows_clickhouse(true);
         core.fit_data_limit_to_tree();
         let mut sessions = Sessions::new(core.config.settings.tick());
         let prepare = {
@@ -469,7 +469,7 @@ impl WriteCoordinator {
             core.config.metrics.session_ends.fetch_add(1, Relaxed);
         }
         if op != OpCode::RECONFIG {
-            return self.prepare.request(now, tree, requester, (op, body));
+            return self.prepare.request(now, tree, requester, op, body);
         }
         self.prepare.reconfig(now, tree, requester, body, |request, zxid| {
             // A standalone server cannot be reconfigured (EN-27).
@@ -629,9 +629,11 @@ fn sync(core: &mut Core, request: WriteRequest, round: u64, now: Now, database: 
     match Request::decode(OpCode::SYNC, &request.body) {
         Ok((_, Request::Sync(path))) => {
             let path = path.map(std::borrow::Cow::into_owned);
-            let sync = (SyncRequest { origin: Origin::of(request), path }, core.sync_barrier(round));
+            let sync = SyncRequest { origin: Origin::of(request), path };
+            let barrier = core.sync_barrier(round);
             // On a full disk, writes may stay in flight for long, and no client has received a response to them.
-            core.log.in_flight.sync(sync, core.disk_full, database, now, &mut core.outbox.wake);
+            let stuck = core.disk_full;
+            core.log.in_flight.sync(sync, barrier, stuck, database, now, &mut core.outbox.wake);
         }
         Ok(_) | Err(_) => {
             core.log.in_flight.refuse(ErrorCode::MARSHALLING, Origin::of(request), database, now, &mut core.outbox.wake)

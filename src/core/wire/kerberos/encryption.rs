@@ -271,9 +271,9 @@ impl EncryptionKey {
 fn fold(input: &[u8]) -> [u8; BLOCK] {
     let bits = input.len() * 8;
     let turned_byte = |position: usize| {
-        let (turns, byte) = (position / input.len(), position % input.len());
+        let (rotations, byte) = (position / input.len(), position % input.len());
         (0..8).fold(0_u8, |value, bit| {
-            let from = (byte * 8 + bit + bits * 13 - turns * 13 % bits) % bits;
+            let from = (byte * 8 + bit + bits * 13 - rotations * 13 % bits) % bits;
             value << 1 | (input[from / 8] >> (7 - from % 8) & 1)
         })
     };

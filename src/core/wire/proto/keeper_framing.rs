@@ -66,7 +66,7 @@ impl KeeperHandshake {
 #[error("a request is too short for its xid")]
 pub struct MissingXid;
 
-/// Translates both directions of one connection, in pieces of any size. It buffers nothing but a header.
+/// Translates both directions of one connection, in chunks of any size. It buffers nothing but a header.
 #[derive(Default, Debug)]
 pub struct KeeperFraming {
     /// Until the connect response has repeated it.
@@ -250,7 +250,7 @@ mod tests {
         let starts = [0, 1, XIDS - 5, (1 << 32) - 5, 7 * XIDS - 5, i64::MAX - 20];
         for (version, flags) in [(11, &[0][..]), (12, &[0, 0]), (12, &[1, 0])] {
             let unused = if flags == [0, 0] { 4 } else { 0 };
-            for (first, piece) in starts.into_iter().flat_map(|first| [1, 3, 13, 10_000].map(|piece| (first, piece))) {
+            for (first, chunk) in starts.into_iter().flat_map(|first| [1, 3, 13, 10_000].map(|chunk| (first, chunk))) {
                 let mut framing = connected(version, flags);
                 let mut xids: Vec<_> = (first..first + 10).chain([-2, -4, i64::MAX]).collect();
                 random.shuffle(&mut xids);
@@ -263,11 +263,11 @@ mod tests {
                     expected.extend(request);
                 }
                 let short: Vec<_> =
-                    sent.chunks(piece).flat_map(|part| framing.requests(part).expect("valid")).collect();
+                    sent.chunks(chunk).flat_map(|part| framing.requests(part).expect("valid")).collect();
                 assert_eq!(short.len(), expected.len() - 13 * (4 - unused));
                 // The server echoes each request.
-                let received: Vec<_> = short.chunks(piece).flat_map(|part| framing.responses(part)).collect();
-                assert_eq!(received, expected, "version {version}, xids from {first}, pieces of {piece}");
+                let received: Vec<_> = short.chunks(chunk).flat_map(|part| framing.responses(part)).collect();
+                assert_eq!(received, expected, "version {version}, xids from {first}, chunks of {chunk}");
             }
         }
     }

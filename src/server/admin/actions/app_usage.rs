@@ -10,6 +10,7 @@ use super::sessions::connected_here;
 use super::{ActionCall, ApiResult};
 use crate::client::api::{AppList, AppSubtree, ListApps, ListedApp};
 use crate::config::{AppRule, ApplicationConfig};
+use crate::database::auth::NamedRule;
 use crate::database::tree::ZnodeRef;
 use crate::server::admin::view::ServerView;
 
@@ -27,7 +28,7 @@ pub(in super::super) async fn list(call: &ActionCall, _: ListApps) -> ApiResult<
     let (after, elapsed_ms, mut counts) =
         (received(), began.elapsed().as_millis() as u64, BTreeMap::<_, (u64, u64)>::new());
     for (((_, connection), before), after) in sessions.iter().zip(before).zip(after) {
-        for (name, _) in auth.confinement.rules_of(connection.lock().identities()) {
+        for NamedRule { name, .. } in auth.confinement.rules_of(connection.lock().identities()) {
             let count = counts.entry(name).or_default();
             *count = (count.0 + 1, count.1 + after.saturating_sub(before));
         }

@@ -167,7 +167,7 @@ impl Rebalancing<'_> {
             while clients.peek().is_some() && self.pace.wait(deadline).await {
                 let now = call.view.clock.now().instant;
                 if let Some(client) = clients.next().filter(|client| may_close(client, &spared, now)) {
-                    client.connection.interrupt(|state| state.dismiss());
+                    client.connection.interrupt(|state| state.close_when_idle());
                     self.closed.add(client, now);
                     self.pace.count();
                 }

@@ -83,7 +83,7 @@ pub(super) async fn restore(HttpCall { admin, route, visitor, request }: HttpCal
         Err(wait) => return too_soon(admin, route, Counter::restore_rate_limited_count, wait),
     };
     tracing::info!(from = %visitor.from, "received a snapshot restore request, which will replace the database");
-    let (reader, pieces, is_whole) = RequestBodyReader::new();
+    let (reader, chunks, is_whole) = RequestBodyReader::new();
     let backups = Arc::clone(&admin.backups);
     let restored = tokio::spawn(run(permit, move || backups.restore(Box::new(reader))));
     let mut body = request.into_body();
@@ -92,8 +92,8 @@ pub(super) async fn restore(HttpCall { admin, route, visitor, request }: HttpCal
             Ok(None) => break true,
             Ok(Some(Ok(frame))) => {
                 // Trailers are ignored. The send fails if the restore has already failed.
-                if let Ok(piece) = frame.into_data()
-                    && pieces.send(piece).await.is_err()
+                if let Ok(chunk) = frame.into_data()
+                    && chunks.send(chunk).await.is_err()
                 {
                     let rest = async { while let Some(Ok(_)) = body.frame().await {} };
                     let _endless = timeout(DRAIN_MAX, rest).await;
@@ -104,7 +104,7 @@ pub(super) async fn restore(HttpCall { admin, route, visitor, request }: HttpCal
         }
     };
     is_whole.store(ended, Release);
-    drop(pieces);
+    drop(chunks);
     match restored.await.unwrap_or_else(|error| Err(BackupCommandError::Failed(error.to_string()))) {
         Ok(zxid) => Ok(document(StatusCode::OK, route, vec![field("last_zxid", zxid.0)])),
         Err(failure) => failed(admin, route, Counter::restore_error_count, &failure),

@@ -190,37 +190,37 @@ impl Drop for RatePermit {
     }
 }
 
-/// The maximum number of pieces that wait between the two threads.
-const PIECES_MAX: usize = 4;
+/// The maximum number of chunks that wait between the two threads.
+const CHUNKS_MAX: usize = 4;
 
 /// Lets a thread read a request body that another thread receives.
 pub(super) struct RequestBodyReader {
-    pieces: mpsc::Receiver<Bytes>,
-    piece: Bytes,
+    chunks: mpsc::Receiver<Bytes>,
+    chunk: Bytes,
     /// Set at the end of the body. Without it, the connection has ended too early.
     is_whole: Arc<std::sync::atomic::AtomicBool>,
 }
 
 impl RequestBodyReader {
-    /// Returns the reader, the sender for pieces of the body, and the flag to set at the end of the body.
+    /// Returns the reader, the sender for chunks of the body, and the flag to set at the end of the body.
     pub(super) fn new() -> (Self, mpsc::Sender<Bytes>, Arc<std::sync::atomic::AtomicBool>) {
-        let (sender, pieces) = mpsc::channel(PIECES_MAX);
+        let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
         let is_whole = Arc::default();
-        (Self { pieces, piece: Bytes::new(), is_whole: Arc::clone(&is_whole) }, sender, is_whole)
+        (Self { chunks, chunk: Bytes::new(), is_whole: Arc::clone(&is_whole) }, sender, is_whole)
     }
 }
 
 impl Read for RequestBodyReader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() {
-            match self.pieces.blocking_recv() {
-                Some(piece) => self.piece = piece,
+        while self.chunk.is_empty() {
+            match self.chunks.blocking_recv() {
+                Some(chunk) => self.chunk = chunk,
                 None if self.is_whole.load(std::sync::atomic::Ordering::Acquire) => return Ok(0),
                 None => return Err(io::ErrorKind::ConnectionReset.into()),
             }
         }
-        let count = out.len().min(self.piece.len());
-        out[..count].copy_from_slice(&self.piece.split_to(count));
+        let count = out.len().min(self.chunk.len());
+        out[..count].copy_from_slice(&self.chunk.split_to(count));
         Ok(count)
     }
 }

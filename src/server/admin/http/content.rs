@@ -22,8 +22,8 @@ use super::super::sliced::SlicedReport;
 use crate::disk::BackgroundPace;
 use crate::server::admin::workers::ADMIN_WORK;
 
-/// Files are read and sent in pieces of this size, bytes.
-const PIECE_BYTES: u64 = 32 * 1024;
+/// Files are read and sent in chunks of this size, bytes.
+const CHUNK_BYTES: u64 = 32 * 1024;
 
 /// A part of an open file. It can still be read after the file was removed.
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ pub(super) enum Content {
     },
 }
 
-type PieceRead = Pin<Box<dyn Future<Output = io::Result<io::Result<Bytes>>> + Send + Sync>>;
+type ChunkRead = Pin<Box<dyn Future<Output = io::Result<io::Result<Bytes>>> + Send + Sync>>;
 
 /// Parts of files, one after the other.
 pub(super) struct FileContent {
@@ -59,7 +59,7 @@ pub(super) struct FileContent {
     parts: VecDeque<FilePart>,
     /// How many bytes are still to be sent.
     left: u64,
-    reading: Option<PieceRead>,
+    reading: Option<ChunkRead>,
     pace: BackgroundPace,
     rest: Option<Pin<Box<Sleep>>>,
 }
@@ -101,7 +101,7 @@ async fn next_slice(report: &mut SlicedReport) -> Option<Bytes> {
 }
 
 impl FileContent {
-    fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
+    fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
         if let Some(head) = self.head.take() {
             return Poll::Ready(Some(Ok(head)));
         }
@@ -112,26 +112,26 @@ impl FileContent {
         }
         let reading = self.reading.get_or_insert_with(|| {
             let part = part.clone();
-            Box::pin(ADMIN_WORK.run(move || read_piece(&part)))
+            Box::pin(ADMIN_WORK.run(move || read_chunk(&part)))
         });
-        let piece = ready!(reading.as_mut().poll(cx)).flatten();
+        let chunk = ready!(reading.as_mut().poll(cx)).flatten();
         self.reading = None;
-        if let Ok(piece) = &piece {
-            part.start += piece.len() as u64;
+        if let Ok(chunk) = &chunk {
+            part.start += chunk.len() as u64;
             if part.start >= part.end {
                 self.parts.pop_front();
             }
-            let rest = self.pace.rest_after(piece.len(), Instant::now());
+            let rest = self.pace.rest_after(chunk.len(), Instant::now());
             self.rest = (!rest.is_zero()).then(|| Box::pin(sleep(rest)));
         }
-        Poll::Ready(Some(piece))
+        Poll::Ready(Some(chunk))
     }
 }
 
-fn read_piece(part: &FilePart) -> io::Result<Bytes> {
-    let mut piece = vec![0; (part.end - part.start).min(PIECE_BYTES) as usize];
-    part.file.read_exact_at(&mut piece, part.start)?;
-    Ok(piece.into())
+fn read_chunk(part: &FilePart) -> io::Result<Bytes> {
+    let mut chunk = vec![0; (part.end - part.start).min(CHUNK_BYTES) as usize];
+    part.file.read_exact_at(&mut chunk, part.start)?;
+    Ok(chunk.into())
 }
 
 impl Body for Content {
@@ -139,19 +139,19 @@ impl Body for Content {
     type Error = io::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        let piece = match &mut *self {
+        let chunk = match &mut *self {
             Self::Bytes(bytes) => bytes.take().map(Ok),
             Self::Lines { first: first @ Some(_), .. } => first.take().map(Ok),
             Self::Lines { first: None, rest } => ready!(rest.poll_recv(cx)).map(Ok),
             Self::Files(files) => {
-                let piece = ready!(files.poll_piece(cx));
-                if let Some(Ok(piece)) = &piece {
-                    files.left -= piece.len() as u64;
+                let chunk = ready!(files.poll_chunk(cx));
+                if let Some(Ok(chunk)) = &chunk {
+                    files.left -= chunk.len() as u64;
                 }
-                piece
+                chunk
             }
         };
-        Poll::Ready(piece.map(|piece| piece.map(Frame::data)))
+        Poll::Ready(chunk.map(|chunk| chunk.map(Frame::data)))
     }
 
     fn is_end_stream(&self) -> bool {

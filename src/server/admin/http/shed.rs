@@ -64,7 +64,7 @@ fn parse_percentage(body: &[u8]) -> Result<i64, String> {
 fn shed_connections(view: &ServerView, percentage: i64) -> usize {
     let chosen: Vec<_> = view.connections.all().into_iter().filter(|_| fastrand::i64(0..100) < percentage).collect();
     for connection in &chosen {
-        connection.interrupt(|state| state.close());
+        connection.interrupt(|state| state.close_after_sending());
     }
     chosen.len()
 }

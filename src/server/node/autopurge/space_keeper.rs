@@ -17,6 +17,7 @@ use crate::database::tree::RECORD_BYTES;
 use crate::disk::{DiskUsage, RealDisk, free_padding};
 use crate::metrics::Metrics;
 use crate::operations::purge::{LastAttempt, PurgeSteps, is_committed, old_files};
+use crate::replication::peer::LogProgress;
 use crate::server::node::config::settings::ServerSettings;
 use crate::server::node::event_loop::EventLoopHandle;
 use crate::server::node::files::snapshot_writer::SnapshotTask;
@@ -139,8 +140,8 @@ impl SpaceKeeper {
             return Ok(Duration::ZERO);
         }
         let limit = facts.log_limit();
-        let known = self.event_loop.inspect_files(move |peer| peer.limit_log(limit)).ok_or(ServerStopped)?;
-        let Some(known) = known else {
+        let progress = self.event_loop.inspect_files(move |peer| peer.limit_log(limit)).ok_or(ServerStopped)?;
+        let Some(progress) = progress else {
             // This server keeps nothing on disk.
             self.resize_reserve(0);
             return Ok(IDLE_INTERVAL);
@@ -153,12 +154,12 @@ impl SpaceKeeper {
 
         // Only a leader can tell a member that a snapshot is committed, and it looks for one only once its log is written.
         let awaits_commit =
-            usage.unfinished_snapshot_bytes == 0 && newest.is_some_and(|zxid| !is_committed(zxid, known));
+            usage.unfinished_snapshot_bytes == 0 && newest.is_some_and(|zxid| !is_committed(zxid, progress));
         if !awaits_commit {
             self.yields_reserve = false;
         }
-        if is_short && has_autopurge && self.give_up_oldest(&usage, known) {
-            self.reserve_freed_space(known);
+        if is_short && has_autopurge && self.give_up_oldest(&usage, progress) {
+            self.reserve_freed_space(progress);
             return Ok(Duration::ZERO);
         }
         if awaits_commit && has_autopurge && log_waits && self.metrics.pulse.disk_is_full() {
@@ -241,10 +242,9 @@ impl SpaceKeeper {
         }
     }
 
-    /// Goes one step below `autopurge.snapRetainCount`. Returns whether the files have changed. `known` has the last txn that is
-    /// known to be committed, and the last one that was applied.
-    fn give_up_oldest(&mut self, usage: &DiskUsage, known: (Zxid, Zxid)) -> bool {
-        let Some(old) = self.steps.give_up(self.now(), &*self.disk, &usage.files, known) else { return false };
+    /// Goes one step below `autopurge.snapRetainCount`. Returns whether the files have changed.
+    fn give_up_oldest(&mut self, usage: &DiskUsage, progress: LogProgress) -> bool {
+        let Some(old) = self.steps.give_up(self.now(), &*self.disk, &usage.files, progress) else { return false };
         // If a snapshot has been finished or removed meanwhile, the usual purge may be enough.
         if self.measure().is_ok_and(|(now, _)| now.files.snapshots != usage.files.snapshots) {
             return true;
@@ -257,10 +257,10 @@ impl SpaceKeeper {
     }
 
     /// Gives the space of removed files to the reserve as soon as it is free, before the log takes it.
-    fn reserve_freed_space(&self, known: (Zxid, Zxid)) {
+    fn reserve_freed_space(&self, progress: LogProgress) {
         let began = Instant::now();
         while let Ok((usage, facts)) = self.measure() {
-            let can_give_up = usage.files.snapshots.iter().filter(|file| is_committed(file.zxid, known)).count() > 1;
+            let can_give_up = usage.files.snapshots.iter().filter(|file| is_committed(file.zxid, progress)).count() > 1;
             self.grow_reserve(&usage, &facts, can_give_up);
             if can_give_up || facts.snapshot_fits() || began.elapsed() >= FREEING_MAX {
                 break;

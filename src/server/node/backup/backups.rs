@@ -63,7 +63,8 @@ impl BackupService for ServerBackups {
         }
         let start = self.begin()?;
         let written = self.snapshots.write_and_log(&start, speed);
-        self.event_loop.send(Input::SnapshotWritten(start.walk, written.map(|(durable, _)| durable)));
+        self.event_loop
+            .send(Input::SnapshotWritten { snapshot: start.snapshot, durable: written.map(|(durable, _)| durable) });
         let Some((_, bytes)) = written else { return Err(failed("the snapshot cannot be written")) };
         let name = SnapshotFile::new(start.zxid, self.snapshots.compression).name;
         let file = File::open(self.snapshot_dir.join(name)).map_err(failed)?;

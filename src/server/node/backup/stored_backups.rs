@@ -133,9 +133,9 @@ impl StoredBackups {
 /// Opens the files now: autopurge may remove them before they are sent.
 fn open_records(log_dir: &Path, part: &LogPart) -> std::io::Result<Vec<FilePart>> {
     let open = |name: &str| File::open(log_dir.join(name)).map(Arc::new);
-    part.pieces
+    part.chunks
         .iter()
-        .map(|piece| Ok(FilePart { file: open(&piece.file)?, start: piece.start, end: piece.end }))
+        .map(|chunk| Ok(FilePart { file: open(&chunk.file)?, start: chunk.start, end: chunk.end }))
         .collect()
 }
 

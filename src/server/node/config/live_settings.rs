@@ -85,7 +85,7 @@ impl LiveSettings {
         // Wait until the peer has the new settings: a query runs after the inputs that were sent before it.
         self.event_loop.inspect(|_| ());
         view.statistics.unread.limit(view.database.read().unread_bytes_max());
-        view.connections.cut_if(auth.evicts(&old_auth));
+        view.connections.abort_if(auth.evicts(&old_auth));
         if old.quorum.leader_priority != config.quorum.leader_priority {
             announce(view);
         }

@@ -49,7 +49,9 @@ impl FileExecutor {
             Output::Append(txns) => self.log.append(txns),
             Output::RollLog => self.log.roll(),
             Output::WriteSnapshot(start) => self.snapshots.write_on_thread(start, &self.event_loop),
-            Output::ReadLog(link, from, until) => self.log.read_on_thread(link, from, until, &self.event_loop),
+            Output::ReadLog { link, after: from, before: until } => {
+                self.log.read_on_thread(link, from, until, &self.event_loop)
+            }
             Output::DiscardAbove(zxid) => self.log.discard_above(zxid)?,
             Output::Repair(step) => {
                 let accepted = self.log.disk.snapshot_dir().join(EpochFile::Accepted.name());

@@ -313,12 +313,12 @@ pub(crate) fn log_reports(
                 "the disk is full: writes are refused until there is space again"
             );
             metrics.pulse.set_disk_full(true);
-            event_loop.send(Input::DiskFull(true));
+            event_loop.send(Input::DiskFull { is_full: true });
         }
         LogReport::SpaceAgain => {
             tracing::warn!(target: LOG_TARGET, "there is space on the disk again: accepting writes");
             metrics.pulse.set_disk_full(false);
-            event_loop.send(Input::DiskFull(false));
+            event_loop.send(Input::DiskFull { is_full: false });
         }
         LogReport::Failed(reason) => {
             let _already_failed =

@@ -50,13 +50,13 @@ impl SnapshotTask {
     pub(crate) fn write_on_thread(&self, start: SnapshotStart, event_loop: &EventLoopHandle) {
         let this = self.clone();
         let handle = event_loop.clone();
-        let walk = start.walk;
+        let snapshot = start.snapshot;
         let work = move || {
             let written = this.log_result(&start, || this.write_or_wait(&start, &handle));
             if written.is_none() {
                 this.metrics.count(Counter::snapshot_error_count, 1);
             }
-            handle.send(Input::SnapshotWritten(walk, written.map(|(durable, _)| durable)));
+            handle.send(Input::SnapshotWritten { snapshot, durable: written.map(|(durable, _)| durable) });
         };
         if let Err(error) = FILE_WORK.begin(work) {
             tracing::error!(
@@ -64,7 +64,7 @@ impl SnapshotTask {
                 %error,
                 "cannot start a thread to write a snapshot; the server tries again later"
             );
-            event_loop.send(Input::SnapshotWritten(walk, None));
+            event_loop.send(Input::SnapshotWritten { snapshot, durable: None });
         }
     }
 
@@ -80,12 +80,12 @@ impl SnapshotTask {
     fn write_unchanging(&self, zxid: Zxid) -> io::Result<u64> {
         let mut head = Vec::new();
         let mut database = self.database.write();
-        let walk = database.begin_transfer(&mut head);
+        let snapshot = database.begin_transfer(&mut head);
         let digest = database.snapshot_digest();
         drop(database);
-        let start = SnapshotStart { walk, zxid, digest, head, waits_for_space: false };
+        let start = SnapshotStart { snapshot, zxid, digest, head, waits_for_space: false };
         let written = self.write(&start, BackgroundSpeed::Normal);
-        self.database.write().end_snapshot(walk);
+        self.database.write().end_snapshot(snapshot);
         written
     }
 
@@ -151,7 +151,7 @@ impl SnapshotTask {
             loop {
                 step.clear();
                 let database = self.database.read();
-                let progress = database.continue_snapshot(start.walk, STEP_BYTES, &mut step);
+                let progress = database.continue_snapshot(start.snapshot, STEP_BYTES, &mut step);
                 let is_awaited = database.snapshot_is_awaited();
                 // Txns must not wait for the disk.
                 drop(database);

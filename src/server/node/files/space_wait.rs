@@ -57,6 +57,6 @@ impl SpaceWait<'_> {
 
     fn report_full(&self, is_full: bool) {
         self.metrics.pulse.set_disk_full(is_full);
-        self.event_loop.send(Input::DiskFull(is_full));
+        self.event_loop.send(Input::DiskFull { is_full });
     }
 }

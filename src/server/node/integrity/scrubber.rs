@@ -15,7 +15,7 @@ use crate::database::storage::scrub::{find_damage, has_epochs};
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::disk::{BackgroundSpeed, RealDisk, ReportingDisk};
 use crate::free_pages;
-use crate::replication::peer::{ExpectedFiles, Input, QuorumPeer};
+use crate::replication::peer::{ExpectedFiles, Input, MemberFiles, QuorumPeer};
 use crate::replication::zab::EnsembleRecord;
 use crate::server::node::config::settings::ServerSettings;
 use crate::server::node::event_loop::EventLoopHandle;
@@ -148,7 +148,8 @@ impl Scrubber {
             thread::sleep(RETRY);
         };
         let written = self.snapshots.write_and_log(&start, BackgroundSpeed::Normal);
-        self.event_loop.send(Input::SnapshotWritten(start.walk, written.map(|(durable, _)| durable)));
+        self.event_loop
+            .send(Input::SnapshotWritten { snapshot: start.snapshot, durable: written.map(|(durable, _)| durable) });
     }
 
     /// Writes the small files again if they do not contain what the server knows.
@@ -156,7 +157,7 @@ impl Scrubber {
         let disk = &*self.snapshots.disk;
         let expected = self.expected_files();
         let mut is_damaged = self.snapshots.last_logged.rewrite_if_damaged()?;
-        if let Some((epochs, record)) = &expected.member {
+        if let Some(MemberFiles { epochs, record }) = &expected.member {
             let are_intact = has_epochs(disk, *epochs)? && EnsembleRecord::load(disk)?.as_ref() == Ok(record);
             // The peer may have changed the files itself while they were being read.
             if !are_intact && self.expected_files().member == expected.member {

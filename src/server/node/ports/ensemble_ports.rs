@@ -106,7 +106,9 @@ impl EnsembleOutputs {
             Output::SignOfLifeForLeader(link, bytes) => self.quorum.set_sign_of_life_for_leader(link, bytes),
             Output::CloseLearner(link) => self.quorum.close_learner(link),
             Output::DuplicateMyid { sid, serves, waits } => self.quorum.warn_of_duplicate_myid(sid, serves, waits),
-            Output::Dial(link, sid, port, timeout) => self.quorum.connect(link, sid, port, timeout.to_duration()),
+            Output::Dial { link, server: sid, port, timeout } => {
+                self.quorum.connect(link, sid, port, timeout.to_duration())
+            }
             Output::ToLeader(link, bytes) => self.quorum.send_to_leader(link, bytes),
             Output::CloseLeader(link) => self.quorum.close_leader(link),
             _ => {}

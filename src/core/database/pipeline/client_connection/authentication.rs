@@ -3,7 +3,7 @@
 
 use super::{ClientConnection, ConnectionState};
 use crate::database::auth::sasl::LoginContext;
-use crate::database::auth::{ClientStanding, Identities, Identity, IntendedEnsemble, KEY};
+use crate::database::auth::{ApplicableRules, Identities, Identity, IntendedEnsemble, KEY};
 use crate::database::pipeline::early_refusal::log_too_large;
 use crate::database::pipeline::statistics::RequestTimes;
 use crate::database::pipeline::{Database, login_failed};
@@ -30,7 +30,7 @@ impl ConnectionState {
             return false;
         }
         self.identities = all;
-        self.applicable_rules = ClientStanding::Unknown;
+        self.applicable_rules = ApplicableRules::Unknown;
         self.applicable_rules_version = 0;
         true
     }
@@ -49,12 +49,12 @@ pub(super) fn authenticate(
         if let Ok((_, Some(token))) = crate::wire::jute::buffer(body) {
             answer_sasl(database, connection, state, header.xid, token, wall);
         } else {
-            state.cut();
+            state.abort();
         }
     } else if let Ok((_, auth)) = Auth::decode(body) {
         answer_auth(database, connection, state, header, &auth);
     } else {
-        state.cut();
+        state.abort();
     }
 }
 
@@ -73,7 +73,7 @@ fn answer_auth(
     if let Some(meant) = database.auth().intended_ensemble(auth) {
         connection.statistics.count_ensemble_check(meant);
         if meant == IntendedEnsemble::Another {
-            state.cut();
+            state.abort();
         } else {
             reply(state, ErrorCode::OK);
         }
@@ -90,7 +90,7 @@ fn answer_auth(
     } else {
         reply(state, ErrorCode::AUTH_FAILED);
         login_failed(connection.address(), auth.scheme.as_deref().unwrap_or_default(), "the credentials are not valid");
-        state.close();
+        state.close_after_sending();
     }
 }
 
@@ -115,7 +115,7 @@ fn answer_sasl(
     let reply = connection_reply(xid, error);
     state.push_reply(&connection.statistics, None, times, reply, |out| out.buffer(answer.token.as_deref()));
     if error != ErrorCode::OK {
-        state.close();
+        state.close_after_sending();
     }
 }
 

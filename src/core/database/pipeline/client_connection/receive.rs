@@ -106,7 +106,7 @@ pub(crate) fn receive_too_long(
             "closing a client's connection: its request is longer than jute.maxbuffer allows"
         );
     }
-    state.cut();
+    state.abort();
 }
 
 /// Whether an error in the response to this operation reaches the application.
@@ -158,11 +158,11 @@ pub(crate) fn receive_in(
     }
     state.statistics.received += 1;
     let Some(size) = admit_size(connection, state.identities(), frame.len(), database.settings()) else {
-        state.cut();
+        state.abort();
         return None;
     };
     let Ok((body, header)) = RequestHeader::decode(frame) else {
-        state.cut();
+        state.abort();
         return None;
     };
     if is_sampled(state.statistics.received) {
@@ -179,7 +179,7 @@ pub(crate) fn receive_in(
         let reply = authentication::connection_reply(header.xid, ErrorCode::SESSION_CLOSED_REQUIRE_AUTH);
         let times = RequestTimes { op: header.op, received_at: now, answered_at: now };
         state.push_reply(&connection.statistics, None, times, reply, |_| ());
-        state.close();
+        state.close_after_sending();
         return None;
     }
     let has_lease = if arrival.renews_session {

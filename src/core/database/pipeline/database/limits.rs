@@ -124,7 +124,7 @@ impl Database {
                 "closing a client's connection: its watches do not fit into the share of memoryMaxBytes for watches"
             );
         }
-        wake.extend(connection.lock().cut());
+        wake.extend(connection.lock().abort());
         disconnect(self, &connection);
         true
     }

@@ -277,7 +277,7 @@ impl IntakePass<'_> {
             return false;
         }
         metrics.count(Counter::stale_requests_dropped, 1);
-        self.state.cut();
+        self.state.abort();
         true
     }
 
@@ -320,7 +320,7 @@ impl IntakePass<'_> {
         let wait = if is_catch_up { wait_max(&self.state).min(CATCH_UP_TIME) } else { wait_max(&self.state) };
         let deadline = Deadline { at: ticket.queued_at + wait, now };
         if is_catch_up && has_client_left {
-            self.state.cut();
+            self.state.abort();
             return Ok(());
         }
         if is_catch_up && deadline.is_over() {
@@ -408,7 +408,7 @@ impl IntakePass<'_> {
                 "closing a client's connection: it is too slow to send a large request, and others wait for that share of \
                  memoryMaxBytes"
             );
-            self.state.cut();
+            self.state.abort();
         }
         Some(missing)
     }

@@ -26,7 +26,7 @@ fn digests_stay_right_when_the_sequence_numbers_run_out() {
             body.buffer(None);
             body.extend_from_slice(OPEN_ACL.as_bytes());
             body.int(SEQUENTIAL);
-            preparer.request(Now::default(), &tree, requester, (OpCode::CREATE, &body))
+            preparer.request(Now::default(), &tree, requester, OpCode::CREATE, &body)
         };
         for prepared in in_flight.iter().map(prepare).collect::<Vec<_>>() {
             let Prepared::Txn { zxid, body, .. } = prepared else { panic!("{prepared:?}") };

@@ -73,7 +73,7 @@ impl Core {
     /// Closes a client's connection after everything that was sent on it.
     pub(crate) fn close_connection(&mut self, connection: ConnectionId) {
         if let Some(connection) = self.clients.connections.remove(connection) {
-            self.outbox.wake.extend(connection.lock().close());
+            self.outbox.wake.extend(connection.lock().close_after_sending());
         }
     }
 

@@ -12,13 +12,13 @@ use crate::replication::peer::role_status::Mode;
 use crate::replication::peer::{Output, ReloadedDatabase, SnapshotStart};
 use crate::replication::zab::{HistoryState, LoggedTxn};
 use crate::time::{Instant, Now};
-use crate::wire::ids::{LinkId, Zxid};
+use crate::wire::ids::{LinkId, SnapshotId, Zxid};
 
 /// A database that has replaced this server's, and is being written to disk.
 #[derive(Clone, Copy, Debug)]
 struct Installing {
-    /// The number of the tree walk that writes it.
-    walk: u64,
+    /// The snapshot that it is written to.
+    snapshot: SnapshotId,
     /// The last txn in the log before the database was replaced.
     logged_before: Zxid,
     /// Whether this server has kept no log so far.
@@ -29,10 +29,10 @@ struct Installing {
 #[derive(Debug)]
 pub(crate) struct Snapshots {
     pub(super) schedule: SnapshotSchedule,
-    /// The number of the tree walk for the file that is being written.
-    file: Option<u64>,
-    /// The learners that are being sent a snapshot, by the number of its tree walk.
-    transfers: BTreeMap<u64, LinkId>,
+    /// The snapshot for the file that is being written.
+    file: Option<SnapshotId>,
+    /// The learners that are being sent a snapshot, by the id of the snapshot.
+    transfers: BTreeMap<SnapshotId, LinkId>,
     installing: Option<Installing>,
     /// Set while the tree is dropped from memory: what a leader's snapshot is compared with.
     pub(super) unloaded: Option<TopZnodes>,
@@ -66,10 +66,10 @@ impl Snapshots {
             return None;
         }
         let mut head = Vec::new();
-        let walk = database.begin_snapshot(&mut head)?;
-        self.file = Some(walk);
+        let snapshot = database.begin_snapshot(&mut head)?;
+        self.file = Some(snapshot);
         Some(SnapshotStart {
-            walk,
+            snapshot,
             zxid: database.last_zxid(),
             digest: database.snapshot_digest(),
             head,
@@ -80,10 +80,10 @@ impl Snapshots {
     /// Begins to walk the tree for a learner. An input tells the end of the walk.
     pub(crate) fn begin_transfer(&mut self, database: &mut Database, link: LinkId) -> SnapshotStart {
         let mut head = Vec::new();
-        let walk = database.begin_transfer(&mut head);
-        self.transfers.insert(walk, link);
+        let snapshot = database.begin_transfer(&mut head);
+        self.transfers.insert(snapshot, link);
         SnapshotStart {
-            walk,
+            snapshot,
             zxid: database.last_zxid(),
             digest: database.snapshot_digest(),
             head,
@@ -116,31 +116,31 @@ impl Core {
         let in_service = self.role_status.epoch > 0 || self.role_status.mode == Mode::Standalone;
         if in_service && self.snapshots.file.is_none() && self.keeps_log() {
             let database = Arc::clone(&self.database);
-            let _walk = self.begin_file(&mut database.write());
+            let _snapshot = self.begin_file(&mut database.write());
         }
     }
 
-    /// Begins to write a snapshot file. Returns the number of its tree walk; `None` while another one is being written.
-    pub(crate) fn begin_file(&mut self, database: &mut Database) -> Option<u64> {
+    /// Begins to write a snapshot file. Returns its id; `None` while another one is being written.
+    pub(crate) fn begin_file(&mut self, database: &mut Database) -> Option<SnapshotId> {
         let start = self.snapshots.begin_file_walk(database)?;
         Some(self.write_file(start))
     }
 
-    /// Begins to write a snapshot file of a database that the log does not lead to. Returns the number of its tree walk.
+    /// Begins to write a snapshot file of a database that the log does not lead to. Returns its id.
     ///
     /// A standalone server does not wait for space, because a restart brings back the database that the operator wanted to
     /// replace, and with it the service.
-    fn begin_installing(&mut self) -> Option<u64> {
+    fn begin_installing(&mut self) -> Option<SnapshotId> {
         let start = self.snapshots.begin_file_walk(&mut self.database.write())?;
         Some(self.write_file(SnapshotStart { waits_for_space: self.members.membership.is_some(), ..start }))
     }
 
-    fn write_file(&mut self, start: SnapshotStart) -> u64 {
-        let walk = start.walk;
+    fn write_file(&mut self, start: SnapshotStart) -> SnapshotId {
+        let snapshot = start.snapshot;
         self.snapshots.schedule.begun();
         self.outbox.after_log(Output::RollLog);
         self.outbox.after_log(Output::WriteSnapshot(start));
-        walk
+        snapshot
     }
 
     /// Begins a snapshot that the caller writes to a file.
@@ -157,22 +157,22 @@ impl Core {
     }
 
     /// A tree walk has ended. Returns the learner that it was for, unless the tree has been replaced.
-    pub(crate) fn end_walk(&mut self, number: u64) -> Option<LinkId> {
-        self.database.write().end_snapshot(number);
-        if self.snapshots.file == Some(number) {
+    pub(crate) fn end_walk(&mut self, snapshot: SnapshotId) -> Option<LinkId> {
+        self.database.write().end_snapshot(snapshot);
+        if self.snapshots.file == Some(snapshot) {
             self.snapshots.file = None;
         }
-        self.snapshots.transfers.remove(&number)
+        self.snapshots.transfers.remove(&snapshot)
     }
 
     /// A snapshot file is written, or could not be written.
-    pub(crate) fn snapshot_written(&mut self, number: u64, durable: Option<Durable>) {
-        let _no_learner = self.end_walk(number);
+    pub(crate) fn snapshot_written(&mut self, snapshot: SnapshotId, durable: Option<Durable>) {
+        let _no_learner = self.end_walk(snapshot);
         if durable.is_none() {
             self.snapshots.schedule.failed();
         }
         let Some(installing) = self.snapshots.installing else { return };
-        if installing.walk != number {
+        if installing.snapshot != snapshot {
             return;
         }
         match durable {
@@ -205,9 +205,12 @@ impl Core {
         }
         if self.snapshots.has_unlogged && self.snapshots.file.is_none() {
             self.apply_log(now);
-            let walk = self.begin_installing();
-            self.snapshots.installing =
-                walk.map(|walk| Installing { walk, logged_before: self.log.durable.zxid(), was_unlogged: true });
+            let snapshot = self.begin_installing();
+            self.snapshots.installing = snapshot.map(|snapshot| Installing {
+                snapshot,
+                logged_before: self.log.durable.zxid(),
+                was_unlogged: true,
+            });
             self.snapshots.has_unlogged = self.snapshots.installing.is_none();
         }
     }
@@ -230,8 +233,9 @@ impl Core {
         if !self.keeps_log() {
             return;
         }
-        let walk = self.begin_installing();
-        self.snapshots.installing = walk.map(|walk| Installing { walk, logged_before, was_unlogged: false });
+        let snapshot = self.begin_installing();
+        self.snapshots.installing =
+            snapshot.map(|snapshot| Installing { snapshot, logged_before, was_unlogged: false });
     }
 
     /// The log was truncated, and this database is left.

@@ -103,7 +103,7 @@ impl LeaderSearch {
     }
 
     pub(super) fn next_deadline(&self) -> Instant {
-        self.final_at.into_iter().chain(self.candidacy.turns_at()).fold(self.resend_at, Instant::min)
+        self.final_at.into_iter().chain(self.candidacy.next_change_at()).fold(self.resend_at, Instant::min)
     }
 
     pub(super) fn has_heard(&self, sid: Sid) -> bool {
@@ -346,7 +346,7 @@ impl Candidacy {
     fn update(&mut self, now: Now, participants: BTreeSet<Sid>, context: &Context) {
         if participants != self.participants {
             *self = Self::new(now, participants, context);
-        } else if self.turns_at().is_some_and(|at| at <= now.instant) {
+        } else if self.next_change_at().is_some_and(|at| at <= now.instant) {
             if self.is_withdrawn {
                 self.retries.fail(now.instant);
             }
@@ -362,7 +362,7 @@ impl Candidacy {
 
     /// When this server withdraws or stands again: once the votes stop changing, or once every participant has had time for an
     /// attempt. Candidates that cannot win may keep the votes changing for ever.
-    fn turns_at(&self) -> Option<Instant> {
+    fn next_change_at(&self) -> Option<Instant> {
         let wait = self.retries.grow(self.first_timeout, CANDIDACY_TIMEOUT_MAX) * (1 + u64::from(self.is_withdrawn));
         let attempts = self.participants.len() as u64 + 1;
         Some((self.changed_at + wait).min(self.waits_since? + attempts * wait))

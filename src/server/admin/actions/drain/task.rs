@@ -66,7 +66,7 @@ fn clients_to_close(view: &ServerView) -> Vec<PresentClient> {
         });
     });
     // A client may have replaced its connection just before the old one was to be closed.
-    leaving.iter().for_each(|connection| connection.interrupt(|state| state.dismiss()));
+    leaving.iter().for_each(|connection| connection.interrupt(|state| state.close_when_idle()));
     clients
 }
 
@@ -83,7 +83,7 @@ fn close(view: &ServerView, client: &PresentClient) {
         };
         departures.insert(client.session, departure);
     });
-    client.connection.interrupt(|state| state.dismiss());
+    client.connection.interrupt(|state| state.close_when_idle());
 }
 
 /// Follows the other members, and the sessions that have left.
