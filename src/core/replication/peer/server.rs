@@ -219,7 +219,8 @@ impl QuorumPeer {
         is_done || self.core.disk_full || self.stop_by.is_some_and(|at| now.instant >= at)
     }
 
-    /// Checks the invariants of a leader or a learner, which hold between any two inputs. It is for tests: a server never calls it.
+    /// Checks the invariants of a leader or a learner, and of the local sessions in any role. They hold between any two inputs.
+    /// It is for tests: a server never calls it.
     ///
     /// # Panics
     /// If an invariant is broken.
@@ -228,6 +229,9 @@ impl QuorumPeer {
             Role::Leading(leader) => leader.check_invariants(&self.core),
             Role::Following(learner) => learner.check_invariants(&self.core),
             Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+        }
+        if let Some(local) = self.local_sessions() {
+            local.sessions().check_invariants();
         }
     }
 
