@@ -103,6 +103,10 @@ const BYPASSES: [(&str, &str); 5] = [
     ("to_socket_addrs", "`sockets::resolve`"),
 ];
 
+/// The modules in which conditions and bindings have to be written out: see CONTRIBUTING.md.
+const PLAIN_MODULES: [&str; 5] =
+    ["replication::peer", "database::pipeline", "database::session", "database::auth", "server::node"];
+
 struct Source {
     path: PathBuf,
     module: String,
@@ -300,6 +304,33 @@ fn every_file_begins_with_a_description() {
     let silent = |source: &&Source| !source.is_test() && !source.text.starts_with("//! ");
     let complaints: Vec<_> = sources().iter().filter(silent).map(|source| source.path.display().to_string()).collect();
     complain("files that do not begin with //!", &complaints);
+}
+
+#[test]
+fn conditions_and_bindings_are_written_out() {
+    let mut complaints = Vec::new();
+    for source in sources() {
+        if !PLAIN_MODULES.iter().any(|module| is_within(&source.module, module)) {
+            continue;
+        }
+        for number in dense_lines(&source.text) {
+            complaints.push(format!("{}:{number}", source.path.display()));
+        }
+    }
+    complain("write `if` instead of `.filter(|_|` or `.take_if(|_|`, and one `let` for each value", &complaints);
+}
+
+/// The numbers of the lines that hide a condition in a closure, or that build a tuple only to take it apart.
+fn dense_lines(text: &str) -> Vec<usize> {
+    let pattern = r"\.(filter|take_if)\(\|_\||\blet \([^=;]*\) =\s+\([^;]*,[^;]*\);";
+    let dense = regex_lite::Regex::new(pattern).unwrap();
+    dense.find_iter(text).map(|found| text[..found.start()].matches('\n').count() + 1).collect()
+}
+
+#[test]
+fn dense_lines_are_found_in_each_spelling() {
+    assert_eq!(dense_lines("a.filter(|_| b);\na.take_if(|_| b);\nlet (a, mut b) =\n    (x, y);"), [1, 2, 3]);
+    assert!(dense_lines("a.filter(|_name| b);\nlet (a, b) = split(x, y);\nlet (a, b) = (x + y).split();").is_empty());
 }
 
 #[test]

@@ -18,6 +18,14 @@
 //! Operators' log filters name modules without these folders. So a module in one of them passes its `LOG_TARGET` to each log
 //! macro; `autopurge` has always been a folder, and does not need to.
 
+#![warn(
+    clippy::ignored_unit_patterns,
+    clippy::items_after_statements,
+    clippy::iter_on_single_items,
+    clippy::match_bool,
+    clippy::needless_for_each
+)]
+
 mod autopurge;
 mod backup;
 mod clock;

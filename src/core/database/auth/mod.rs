@@ -1,5 +1,13 @@
 //! Authentication of clients, and access control lists (semantics.md 3; client-protocol.md 9).
 
+#![warn(
+    clippy::ignored_unit_patterns,
+    clippy::items_after_statements,
+    clippy::iter_on_single_items,
+    clippy::match_bool,
+    clippy::needless_for_each
+)]
+
 mod acl_check;
 mod acl_fix_up;
 mod confinement;

@@ -18,6 +18,14 @@
 //!
 //! The rules of semantics.md are in [`prepare`] for writes, and in [`read`] for all other requests.
 
+#![warn(
+    clippy::ignored_unit_patterns,
+    clippy::items_after_statements,
+    clippy::iter_on_single_items,
+    clippy::match_bool,
+    clippy::needless_for_each
+)]
+
 mod activity;
 mod admission;
 mod answer;

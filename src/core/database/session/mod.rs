@@ -1,5 +1,13 @@
 //! Sessions: their passwords, their timeouts, and when they expire (semantics.md 7; SE-01 … SE-05).
 
+#![warn(
+    clippy::ignored_unit_patterns,
+    clippy::items_after_statements,
+    clippy::iter_on_single_items,
+    clippy::match_bool,
+    clippy::needless_for_each
+)]
+
 mod ended;
 mod heartbeat;
 mod password;

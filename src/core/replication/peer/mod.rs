@@ -12,6 +12,14 @@
 //! winding up ◄────────────────┘   the quorum or the leader is lost
 //! ```
 
+#![warn(
+    clippy::ignored_unit_patterns,
+    clippy::items_after_statements,
+    clippy::iter_on_single_items,
+    clippy::match_bool,
+    clippy::needless_for_each
+)]
+
 mod backups;
 mod clients;
 mod config;

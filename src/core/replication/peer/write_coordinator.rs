@@ -273,7 +273,7 @@ impl WriteCoordinator {
                 continue;
             }
             if let Err(leave) = self.claim_here(core, now, database.tree(), request.session, &request.connection) {
-                core.clients.held.unsent.extend([request].into_iter().chain(requests));
+                core.clients.held.unsent.extend(std::iter::once(request).chain(requests));
                 return Err(leave);
             }
             if request.op == OpCode::SYNC {
@@ -288,7 +288,7 @@ impl WriteCoordinator {
                     core.log.in_flight.refuse(error, Origin::of(request), &database, now, &mut core.outbox.wake);
                 }
                 Some(Prepared::EpochFull) => {
-                    core.clients.held.unsent.extend([request].into_iter().chain(requests));
+                    core.clients.held.unsent.extend(std::iter::once(request).chain(requests));
                     return Err(epoch_is_full());
                 }
                 None => core.outbox.drop_request(&request.connection),

@@ -50,7 +50,7 @@ impl Core {
     /// The cards that this server knows, its own first. `None` until it has one.
     pub(crate) fn known_cards(&self) -> Option<Packet> {
         let own = self.cards.get_key_value(&self.me())?;
-        let all = [own].into_iter().chain(self.cards.iter().filter(|(sid, _)| **sid != self.me()));
+        let all = std::iter::once(own).chain(self.cards.iter().filter(|(sid, _)| **sid != self.me()));
         Some(Packet::Cards(all.map(|(sid, card)| (*sid, card.clone())).collect()))
     }
 

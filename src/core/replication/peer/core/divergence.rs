@@ -356,7 +356,8 @@ mod tests {
             let top = TopZnodes::of(load(own).tree().expect("a tree"));
             top.is_unrelated_to(load(other).tree().expect("a tree"), Zxid(1))
         };
-        let (own, session) = ([(1, create("/a")), (2, create("/b"))], [(1, Txn::CreateSession(1000))]);
+        let own = [(1, create("/a")), (2, create("/b"))];
+        let session = [(1, Txn::CreateSession(1000))];
         assert!(!unrelated(&own, &[(2, create("/b")), (3, create("/c"))]));
         assert!(unrelated(&own, &[(1, create("/b")), (2, create("/a"))]), "the same paths, created by other txns");
         assert!(unrelated(&own, &session));

@@ -260,7 +260,13 @@ mod tests {
         for (txns, txn_bytes, files) in [(None, TXN_BYTES, 3), (None, 1 << 16, 3 + 5), (Some(1_000_000), TXN_BYTES, 0)]
         {
             let mut schedule = SnapshotSchedule::new(SnapshotConfig { txns, bytes: None }, 0, 1);
-            assert_eq!((0..350_000).filter(|_| schedule.logged(txn_bytes)).count(), files);
+            let mut ended = 0;
+            for _ in 0..350_000 {
+                if schedule.logged(txn_bytes) {
+                    ended += 1;
+                }
+            }
+            assert_eq!(ended, files);
         }
     }
 
