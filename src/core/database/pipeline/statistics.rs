@@ -374,7 +374,7 @@ pub struct ConnectionStatistics {
     pub sent: u64,
     /// The operation of the last request; `None` before the first.
     pub last_op: Option<OpCode>,
-    /// The xid of the last request. Negative ones are not shown.
+    /// The xid of the last request, not counting pings and others with a negative xid; -1 before the first.
     pub last_cxid: i32,
     /// The zxid in the last reply.
     pub last_zxid: i64,
@@ -398,7 +398,10 @@ impl ConnectionStatistics {
         let latency = times.latency();
         self.sent += 1;
         self.last_op = Some(times.op);
-        self.last_cxid = header.xid;
+        // As in Apache, the special xids, such as that of a ping, do not replace the xid of the last request.
+        if header.xid >= 0 {
+            self.last_cxid = header.xid;
+        }
         self.last_zxid = header.zxid.0;
         self.last_response_at = times.answered_at;
         let millis = u32::try_from(latency.0).unwrap_or(u32::MAX);
@@ -413,6 +416,22 @@ impl ConnectionStatistics {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::ids::Zxid;
+    use crate::wire::proto::ErrorCode;
+
+    #[test]
+    fn a_ping_keeps_the_xid_of_the_last_request() {
+        let mut statistics = ConnectionStatistics { last_cxid: -1, ..ConnectionStatistics::default() };
+        let mut last_cxid_after = |op, xid| {
+            let header = ReplyHeader { xid, zxid: Zxid::ZERO, error: ErrorCode::OK };
+            statistics.count_reply(RequestTimes::unmeasured(op), header);
+            statistics.last_cxid
+        };
+        assert_eq!(last_cxid_after(OpCode::PING, ReplyHeader::PING_XID), -1);
+        assert_eq!(last_cxid_after(OpCode::GET_DATA, 0), 0);
+        assert_eq!(last_cxid_after(OpCode::GET_DATA, 7), 7);
+        assert_eq!(last_cxid_after(OpCode::PING, ReplyHeader::PING_XID), 7);
+    }
 
     #[test]
     fn latencies_count_reads_and_updates_since_the_last_reset() {
