@@ -35,7 +35,7 @@ impl Backoff {
         self.last_failure
     }
 
-    /// The same without the first `count` failures.
+    /// A copy that has `count` fewer failures.
     #[must_use]
     pub const fn excusing(self, count: u32) -> Self {
         Self { failures: self.failures.saturating_sub(count), ..self }

@@ -41,7 +41,7 @@ impl WordThread {
 
     /// Computes a response on the thread, sends it, and closes the connection. The connection takes no more input.
     pub(super) fn answer(&self, connection: &Arc<ClientConnection>, compute: DeferredResponse) {
-        connection.lock().wait_for_word_answer();
+        connection.lock().pause_for_word_answer();
         let connection = Arc::clone(connection);
         self.run(Box::new(move || send_and_close(&connection, &compute())));
     }

@@ -170,7 +170,7 @@ fn a_long_multi_read_is_prepared_in_slices_and_shows_the_tree_at_its_end() {
     reader.frames_of_connect();
     let body = multi(OpCode::GET_DATA, paths.iter().map(|path| get(path, false)));
     reader.send(&server, OpCode::MULTI_READ, &body);
-    assert!(reader.connection.lock().has_long_read() && reader.connection.lock().expects_much());
+    assert!(reader.connection.lock().has_long_read() && reader.connection.lock().expects_large_responses());
     let mut read = LongRead::default();
     assert!(!reader.advance(&server, &mut read));
     // The first two are encoded already, and the last one is not.
@@ -207,14 +207,14 @@ fn a_connection_takes_few_large_reads_behind_a_write() {
     let (mut server, mut client) = with_large();
     let write = client.send(&server, OpCode::SET_DATA, &set("/z", &"y".repeat(1_000_000))).expect("a write");
     let taken = (0..900).take_while(|_| {
-        let takes = !client.connection.lock().expects_much();
+        let takes = !client.connection.lock().expects_large_responses();
         takes && client.send(&server, OpCode::GET_DATA, &get("/z", false)).is_none()
     });
     assert_eq!(taken.count(), 8);
     server.give(write);
     server.flush();
     assert_eq!(errors(&client), [ErrorCode::OK; 9]);
-    assert!(!client.connection.lock().expects_much());
+    assert!(!client.connection.lock().expects_large_responses());
 }
 
 /// An ACL with ten thousand entries, and as many requests that have to check it.

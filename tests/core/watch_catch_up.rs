@@ -108,7 +108,7 @@ fn behind_a_slow_write_only_a_long_catch_up_pauses_the_connection() {
         change(server, "+/b/x");
         client.write(server, OpCode::CREATE, &create("/unflushed", 0));
         assert!(client.set_watches(server, since, [&[], &[], &[], &[], &[watched]]).is_empty());
-        assert_eq!(client.connection.lock().expects_much(), pauses, "{watched}, {watches_catch_up}");
+        assert_eq!(client.connection.lock().expects_large_responses(), pauses, "{watched}, {watches_catch_up}");
     }
 }
 

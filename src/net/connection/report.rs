@@ -43,7 +43,7 @@ impl ReportOutput {
 impl ConnectionIo {
     /// The connection takes no more input from here on.
     pub(super) fn begin_report(&mut self, slices: ResponseSlices) {
-        self.connection.lock().wait_for_word_answer();
+        self.connection.lock().pause_for_word_answer();
         let next = self.group.words().next_slice(slices);
         self.report = Some(Box::new(ReportOutput { unsent: Bytes::new(), next, stuck_timer: None }));
     }

@@ -85,9 +85,11 @@ pub struct ClientConnection {
     /// The server's port.
     pub port_kind: ClientPortKind,
     accepts_read_only: AtomicBool,
-    /// A `hold::ClaimState`. It is outside of `state`, because here it fits into padding.
+    /// A `hold::ClaimState`: whether a client that has reconnected waits for the txn that logs its reconnection. It is
+    /// outside of `state`, because here it fits into padding.
     claim: AtomicU8,
-    /// Whether this client's first delete still has to be logged. It is outside of `state`, because here it fits into padding.
+    /// Whether this client's first delete still needs its line in the server's log. It is outside of `state`, because here
+    /// it fits into padding.
     pub(super) deletion_note: Mutex<DeletionNote>,
     /// When it was accepted.
     pub established_at: WallTime,
@@ -118,7 +120,8 @@ pub struct ConnectionState {
     session: SessionId,
     timeout: SessionTimeout,
     identities: Identities,
-    /// Which rules of applications apply to `identities`. It is cached, so that a read need not search the rules.
+    /// Which `appRule` settings, which confine clients to subtrees, apply to `identities`. It is cached, so that a read need
+    /// not search the rules.
     pub(super) applicable_rules: ApplicableRules,
     /// The `Database::auth_version` for which `applicable_rules` was computed; 0 if it has to be computed again.
     pub(super) applicable_rules_version: u32,
@@ -131,7 +134,7 @@ pub struct ConnectionState {
     waker: Option<Waker>,
     /// The connection's number in the watch tables, once it has set a watch.
     pub(super) watcher: Option<WatcherId>,
-    /// The namespace of the last read.
+    /// The top-level znode of the last read, under which metrics count it.
     pub(super) read: CachedNamespace,
     pub(super) statistics: ConnectionStatistics,
 }
@@ -248,9 +251,9 @@ impl ClientConnection {
         }
     }
 
-    /// Wakes the connection after output was added, and counts its unread bytes. That may close any connection, so the lock is
-    /// released first.
-    pub(super) fn has_more_output(self: &Arc<Self>, mut state: MutexGuard<'_, ConnectionState>, wake: &mut Vec<Waker>) {
+    /// Adds the connection's waker to `wake` after output was added, and counts its unsent bytes towards the server's limit. At that
+    /// limit any connection may be closed, so the lock is released first.
+    pub(super) fn announce_output(self: &Arc<Self>, mut state: MutexGuard<'_, ConnectionState>, wake: &mut Vec<Waker>) {
         wake.extend(state.take_waker());
         let unsent = state.unsent_memory();
         drop(state);
@@ -287,7 +290,7 @@ impl ClientConnection {
         }
         state.phase = ConnectionPhase::Open;
         if has_writes_in_flight {
-            // A placeholder for those writes, behind which reads queue up.
+            // A placeholder of 0 bytes for those writes, behind which reads queue up.
             state.queue.get_or_insert_default().push_write(0, LargeRequest::default());
         }
         state.session = session;
@@ -367,12 +370,13 @@ impl ConnectionState {
 
     /// Whether the responses to the waiting reads will be so large that the connection should take no more requests.
     #[must_use]
-    pub fn expects_much(&self) -> bool {
+    pub fn expects_large_responses(&self) -> bool {
         self.queue.as_ref().is_some_and(|queue| queue.expected_bytes >= read::SLICE_BYTES)
     }
 
-    /// The permit of the newest write in the queue; `None` if no write is in flight.
-    pub(super) fn last_write(&mut self) -> Option<&mut WritePermit> {
+    /// What the newest write in the queue holds of the server's limits, which is created if it has nothing yet. `None` if no
+    /// write is in flight.
+    pub(super) fn last_write_permit(&mut self) -> Option<&mut WritePermit> {
         self.queue.as_mut()?.waiting.iter_mut().rev().find_map(|request| match request {
             QueuedRequest::Write { permit, .. } => Some(&mut **permit.get_or_insert_default()),
             QueuedRequest::Read(_) => None,
@@ -417,7 +421,7 @@ impl ConnectionState {
     }
 
     /// Reads nothing more until the response to a four-letter word is ready.
-    pub fn wait_for_word_answer(&mut self) {
+    pub fn pause_for_word_answer(&mut self) {
         if self.phase == ConnectionPhase::New {
             self.phase = ConnectionPhase::Connecting;
         }
@@ -431,7 +435,8 @@ impl ConnectionState {
         }
     }
 
-    /// Makes room for `bytes` more of output. If little is waiting, that moves into `spare`, which is probably in the CPU's cache.
+    /// Prepares for `bytes` more of output. If little is waiting, that moves into `spare`, which is probably in the CPU's cache.
+    /// Otherwise the buffer grows when it is written to.
     pub fn reserve_out(&mut self, bytes: usize, spare: impl FnOnce() -> Vec<u8>) {
         let free = self.out.capacity() - self.out.len();
         if free < bytes && self.out.len() <= bytes {
@@ -559,6 +564,7 @@ impl ConnectionState {
 /// Whether the session's lease allows requests to be answered. If not, the connection is closed.
 #[inline]
 fn check_lease(database: &Database, connection: &ClientConnection, state: &mut ConnectionState, now: Instant) -> bool {
+    // Without leases, as on a standalone server or under an Apache leader, nothing has to be confirmed.
     let Some(confirmed_at) = database.confirmed_at() else { return true };
     // A held connection sends nothing new, so it needs no lease meanwhile.
     let is_valid = state.is_held() || state.lease_end(confirmed_at).is_none_or(|end| now < end);
@@ -611,7 +617,9 @@ pub(super) fn answer_waiting(
             None if state.waiting() == 0 => IfLong::Defer,
             None => IfLong::Answer,
         };
-        if !read::answer(database, connection, state, &request, now, &mut tally, if_long) {
+        let is_answered = read::answer(database, connection, state, &request, now, &mut tally, if_long);
+        if !is_answered {
+            // The read is deferred, and stays in the queue.
             state.queue.get_or_insert_default().push_read(read, read::SLICE_BYTES);
             break;
         }

@@ -517,7 +517,7 @@ fn answer_client(
             let mut state = connection.lock();
             if state.pop_write(now.instant) {
                 let _reads = answer_waiting(database, connection, &mut state, now.instant, None);
-                connection.has_more_output(state, wake);
+                connection.announce_output(state, wake);
             }
         }
         Origin::Request { request, .. } => {
@@ -562,5 +562,5 @@ fn answer_request(
     }
     let reads = answer_waiting(database, connection, &mut state, now.instant, None);
     statistics.count_session_queue(queued, reads);
-    connection.has_more_output(state, wake);
+    connection.announce_output(state, wake);
 }

@@ -521,7 +521,7 @@ impl WatchTrigger<'_> {
                 self.tracer.notification(self.auth, connection, &state, event, path);
             }
             notified += 1;
-            connection.has_more_output(state, self.wake);
+            connection.announce_output(state, self.wake);
         }
         if let Some(statistics) = statistics {
             statistics.count_event(event, watches);

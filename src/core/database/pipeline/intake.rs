@@ -151,8 +151,9 @@ impl IntakeContext<'_> {
         if self.has_slow_reader(state.unsent()) {
             return Some(WaitReason::OwnOutput);
         }
-        let is_full =
-            state.waiting() >= WAITING_MAX || state.waiting_bytes() >= WAITING_BYTES_MAX || state.expects_much();
+        let is_full = state.waiting() >= WAITING_MAX
+            || state.waiting_bytes() >= WAITING_BYTES_MAX
+            || state.expects_large_responses();
         if is_full || state.closes_when_idle { Some(WaitReason::OwnWrites) } else { None }
     }
 
@@ -283,7 +284,7 @@ impl IntakePass<'_> {
             return;
         }
         share.shrink_to(used);
-        if let Some(write) = self.state.last_write() {
+        if let Some(write) = self.state.last_write_permit() {
             write.turn = Some(WriteTurn { share, began_at: now });
         }
     }

@@ -22,7 +22,7 @@ const ROOM_KEPT: usize = 1 << 15;
 /// The ACL of a znode that may not be in the tree yet.
 #[derive(Clone, Debug)]
 pub(super) enum FutureAcl {
-    /// The ACL that the znode has in the tree.
+    /// An ACL that the tree has already, usually for this znode.
     Present(AclId),
     /// An ACL that the znode will get.
     New(Arc<NewAcl>),
@@ -66,7 +66,7 @@ pub(super) enum FutureContents {
 #[derive(Clone, Debug)]
 pub(super) struct FutureZnode {
     pub(super) stat: StoredStat,
-    /// The proposed creates of children that `stat.cversion` does not count, because it has stopped at its maximum.
+    /// The proposed creates of children that `stat.cversion` lacks. It is 0 until that counter has stopped at `i32::MAX`.
     pub(super) uncounted_creates: i32,
     pub(super) num_children: u32,
     pub(super) data_length: usize,
@@ -133,10 +133,11 @@ pub struct OutstandingChanges {
     by_path: HashMap<Arc<str>, ChangeRecord, FixedState>,
     /// Every change, oldest first. A path that several txns change is here several times.
     by_zxid: VecDeque<(Zxid, Arc<str>)>,
-    /// The paths of znodes that will have an owner, by owner. This index makes it cheap to end many sessions at once.
+    /// The paths of znodes that will have an owner, by their stored `ephemeralOwner`. This index makes it cheap to end many
+    /// sessions at once.
     owned: HashMap<i64, HashSet<Arc<str>, FixedState>, FixedState>,
-    /// The sessions that a txn closes. Their ephemerals in the tree count as deleted without a record: there can be so many that
-    /// the records would take several times the memory of the tree.
+    /// The sessions that a txn closes, if they have ephemerals in the tree that no txn changes. Those count as deleted without a
+    /// record: there can be so many that the records would take several times the memory of the tree.
     closed: HashSet<i64, FixedState>,
     /// The sessions in `closed`, with the txns that close them, oldest first.
     closed_by_zxid: VecDeque<(Zxid, SessionId)>,
@@ -145,7 +146,7 @@ pub struct OutstandingChanges {
     /// The old values of what the current multi has changed, in case it fails. Empty outside of a multi.
     undo: Vec<(Arc<str>, Option<ChangeRecord>)>,
     in_multi: bool,
-    /// How many changes were left by the last [`OutstandingChanges::applied`].
+    /// How many changes were still outstanding after the last [`OutstandingChanges::applied`].
     left: usize,
     pub(super) usage: PendingUsage,
     /// Whether `usage` has the number of each session's ephemerals.
@@ -170,7 +171,7 @@ pub(super) struct Savepoint {
     usage: UsageSavepoint,
 }
 
-/// What the deletion of some ephemerals adds. The numbers are negative.
+/// The change of usage by the deletion of some ephemerals. All numbers are negative.
 #[derive(Default)]
 struct FreedUsage {
     added: QuotaUsage,
@@ -217,6 +218,8 @@ impl OutstandingChanges {
     }
 
     /// Deletes the ephemerals that a session will have, and calls `deleted` for each. It does not change their parents.
+    ///
+    /// It must not be called inside a multi, because `closed` cannot be undone.
     pub(super) fn close_session(&mut self, zxid: Zxid, tree: &Tree, session: SessionId, mut deleted: impl FnMut(&str)) {
         let owner = ZnodeOwner::Session(session);
         let was_closed = self.closed.contains(&session.0);
@@ -226,6 +229,7 @@ impl OutstandingChanges {
         };
         // By the path of the quota that they count towards.
         let mut freed: BTreeMap<Option<Arc<str>>, FreedUsage> = BTreeMap::new();
+        // A path can be in both lists. Its second visit finds the record of the deletion, and skips it.
         for path in tree.unsorted_ephemerals_of(session).chain(proposed) {
             let path = path.as_str();
             if let Some(record) = self.by_path.get(path) {
@@ -249,7 +253,9 @@ impl OutstandingChanges {
                 sum.memory_bytes += memory_growth(added, path.len());
             }
         }
-        if !freed.is_empty() && self.closed.insert(session.0) {
+        // Each znode without a record has added to `freed`, also one without a quota.
+        let hides_znodes = !freed.is_empty();
+        if hides_znodes && self.closed.insert(session.0) {
             self.closed_by_zxid.push_back((zxid, session));
         }
         for (quota, FreedUsage { added, memory_bytes }) in freed {
@@ -321,6 +327,7 @@ impl OutstandingChanges {
         let old_digest = match (&old, before.map(|znode| znode.contents)) {
             (Some(old), _) => old.digest,
             (None, Some(FutureContents::Present(id))) => tree.znode(id).digest(path),
+            // The znode is new. Contents that are not the tree's would have a record.
             (None, Some(FutureContents::New(_)) | None) => 0,
         };
         self.digest = self.digest.wrapping_sub(old_digest).wrapping_add(digest);

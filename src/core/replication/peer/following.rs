@@ -301,6 +301,7 @@ impl Learner {
     /// docs/replication.md).
     pub(super) fn check_support(&self, election: &Election) -> Outcome {
         let is_waiting = matches!(self.phase, LearnerPhase::Connecting | LearnerPhase::AwaitingEpoch);
+        // A server that still means to lead has the same vote as this one: its own ID.
         if is_waiting && !election.is_supporter(self.leader) {
             return Err(Leave::because(format!("server {} was elected but is not leading", self.leader.0)));
         }
@@ -396,7 +397,8 @@ impl Learner {
         Ok(())
     }
 
-    /// UNLEASED: the members that may be serving without leases, each with the milliseconds for which it may go on (C7).
+    /// UNLEASED: the members that may be serving without leases, as Apache servers do, each with the milliseconds for which it may go
+    /// on. If this server becomes the leader, it expires no session of theirs before then (rule C7 of docs/replication.md).
     fn take_unleased(&self, core: &mut Core, now: Now, times: Vec<(Sid, u64)>) {
         if !self.features.tracks_unleased() {
             return;
@@ -405,7 +407,7 @@ impl Learner {
         if self.serving().is_some() {
             core.store_unleased(list);
         } else {
-            // Before UPTODATE, the record is written ahead of the history anyway.
+            // Before UPTODATE, the list is saved with the rest of `ensembleRecord`, which precedes the synchronised history.
             core.provenance.unleased = Some(list);
         }
     }
@@ -416,7 +418,7 @@ impl Learner {
             return self.diverged(core, epoch.leader_kind());
         }
         core.begin_repair(now);
-        // Only the notification tells 0.3.0 from 0.2.0.
+        // zkd 0.2.0 and 0.3.0 send the same LEADERINFO, so the higher level from the leader's notification stays.
         self.features = if features.has_leases() { self.features.max(features) } else { features };
         if !features.tracks_unleased() {
             // This leader would not keep the list up to date.
@@ -446,7 +448,8 @@ impl Learner {
                 let reason = "the leader did not send the snapshot that this server needs";
                 Err(Leave::avoiding(self.leader, core.avoid_time(), reason))
             }
-            // This server has asked for an overlap. The first txn after DIFF decides.
+            // The arm above has taken a request for a snapshot, so this server has asked for an overlap: it has claimed to be one txn
+            // behind. The first txn after DIFF shows whether the leader's last txn is the same.
             (LearnerPhase::AwaitingSync(_), Packet::Diff(_)) if self.asked.is_some() => Ok(()),
             (LearnerPhase::AwaitingSync(epoch), Packet::Diff(_)) if core.doubts_last_txn(epoch.history.as_ref()) => {
                 match core.last_txn() {
@@ -511,6 +514,7 @@ impl Learner {
         assert!(core.epochs.accepted == epoch.number, "epoch {} is acknowledged before it is on disk", epoch.number);
         let history = match self.asked {
             None => core.own_history().reported(),
+            // With the epoch -1, the leader cannot take this server's history for newer than its own.
             Some(RequestedSync::Overlap { before, .. }) => StateSummary::new(-1, before),
             Some(RequestedSync::Snapshot) => StateSummary::SNAPSHOT_REQUEST,
         };
@@ -604,6 +608,7 @@ impl Learner {
         let is_heartbeat_due = self.next_heartbeat().is_some_and(|at| at <= now.instant);
         if is_heartbeat_due && let Some(heartbeats) = &mut self.sync_heartbeats {
             heartbeats.next_at = now.instant + core.heartbeat_interval();
+            // The heartbeat is a PING without sessions.
             core.outbox.report_sessions(Zxid::ZERO, Vec::new());
         }
         if self.silence_until(core).is_none_or(|until| now.instant < until) {

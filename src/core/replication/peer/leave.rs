@@ -46,7 +46,7 @@ impl Leave {
         Self { reason: format!("{reason} server {}", successor.0), next }
     }
 
-    /// Leaves a leader that has fallen silent.
+    /// Leaves a leader that has fallen silent. The next election does not wait for its vote.
     pub(super) fn without(leader: Sid, reason: String) -> Self {
         Self { reason, next: AfterRole::Without(leader) }
     }

@@ -1,5 +1,8 @@
 //! Keeps the files `lastLoggedZxid` and `flushedZxid` up to date. They tell the next start how far this server has logged, so that
 //! the start notices missing txns. The log thread never waits for them.
+//!
+//! Both are lower bounds, so a failed write loses a check and no data. `lastLoggedZxid` is replaced rarely, in both data directories.
+//! `flushedZxid` follows the log closely, and exists only until an orderly stop.
 
 use std::io;
 use std::path::Path;
@@ -22,21 +25,21 @@ use crate::workers::FILE_WORK;
 const LOG_TARGET: &str = "zkd::server::node::last_logged";
 
 /// `flushedZxid` is written at most this often.
-const FLUSHED_EVERY: Duration = Duration::from_millis(100);
-/// `flushedZxid` is flushed at most this often, and at most this long after a write. Otherwise the kernel would keep it for
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
+/// `flushedZxid` itself gets an fsync at most this often, and at most this long after a write. Otherwise the kernel would keep it for
 /// half a minute.
-const SYNCED_EVERY: Duration = Duration::from_secs(1);
+const FSYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct LastLoggedFile {
     disk: Arc<RealDisk>,
     data_log_dir: String,
-    /// `forceSync`. Without it a power cut can remove txns that were reported as durable; the next start must not count them as
+    /// `forceSync`. Without it a power cut can remove txns that were acknowledged; the next start must not count them as
     /// missing.
     force_sync: bool,
-    /// The last txn on stable storage.
+    /// The last txn on stable storage; 0 while that is unknown.
     durable: AtomicI64,
-    /// Held while the file is written and while the log is truncated: the file must not name txns that were truncated.
+    /// Held while either file is written and while the log is truncated: neither may name txns that were truncated.
     writing: Mutex<()>,
     /// The thread that writes `flushedZxid`.
     flushed_writer: OnceLock<Thread>,
@@ -56,7 +59,7 @@ impl LastLoggedFile {
     }
 
     /// Starts the thread that writes `flushedZxid`.
-    pub(crate) fn follow_log(self: &Arc<Self>) -> io::Result<()> {
+    pub(crate) fn start_flushed_writer(self: &Arc<Self>) -> io::Result<()> {
         let file = Arc::downgrade(self);
         let thread =
             thread::Builder::new().name("flushed-zxid".to_owned()).spawn(move || Self::keep_flushed_current(&file))?;
@@ -64,22 +67,22 @@ impl LastLoggedFile {
         Ok(())
     }
 
-    /// Writes `flushedZxid` whenever the log has advanced, for as long as `file` exists.
+    /// Writes `flushedZxid` whenever the log has advanced, until the server has dropped `file`.
     fn keep_flushed_current(file: &Weak<Self>) {
         let mut last_synced = None;
-        let mut sync_at = Instant::now() + SYNCED_EVERY;
+        let mut sync_at = Instant::now() + FSYNC_INTERVAL;
         while let Some(file) = file.upgrade() {
             let written = file.write_flushed();
             // The first zxid needs no flush: the start has recorded it in `lastLoggedZxid`.
             let synced = last_synced.get_or_insert(written);
             if written != *synced && Instant::now() >= sync_at {
-                // A failure is reported with `lastLoggedZxid`, like one of the write.
-                let _lower_bound = file.disk.sync_file(Dir::Logs, FLUSHED_FILE);
+                // If the disk fails, the next write of `lastLoggedZxid` logs that.
+                let _may_fail = file.disk.sync_file(Dir::Logs, FLUSHED_FILE);
                 *synced = written;
-                sync_at = Instant::now() + SYNCED_EVERY;
+                sync_at = Instant::now() + FSYNC_INTERVAL;
             }
             drop(file);
-            thread::sleep(FLUSHED_EVERY);
+            thread::sleep(WRITE_INTERVAL);
             // `note_logged` wakes this thread.
             if written == *synced {
                 thread::park();
@@ -89,12 +92,12 @@ impl LastLoggedFile {
         }
     }
 
-    /// Writes `flushedZxid`, and returns the zxid in it.
+    /// Writes `flushedZxid`, and returns the zxid that it was to get.
     fn write_flushed(&self) -> Zxid {
         let _one_at_a_time = self.writing.lock();
         let durable = Zxid(self.durable.load(Relaxed));
-        // A directory that cannot be written is reported with `lastLoggedZxid`, which is written less often.
-        let _lower_bound = write_flushed(&*self.disk, durable);
+        // A warning here would repeat ten times a second. The next write of `lastLoggedZxid` logs it.
+        let _may_fail = write_flushed(&*self.disk, durable);
         durable
     }
 
@@ -108,7 +111,7 @@ impl LastLoggedFile {
         }
     }
 
-    /// Notes that every txn up to `zxid` is on stable storage. The file itself is written later.
+    /// Notes that every txn up to `zxid` is on stable storage. The files are written later.
     pub(crate) fn note_durable(&self, zxid: Zxid) {
         self.durable.fetch_max(zxid.0, Relaxed);
     }
@@ -125,13 +128,14 @@ impl LastLoggedFile {
         }
     }
 
-    /// The log is finished, so `lastLoggedZxid` is exact from now on, also in a copy of the directories.
+    /// Records an orderly stop: `lastLoggedZxid` is exact, and `flushedZxid` is removed.
     pub(crate) fn finish(&self) {
         self.write();
-        let _only_a_lower_bound = self.while_truncating(|| self.disk.remove(Dir::Logs, FLUSHED_FILE));
+        // Nothing is truncated. This excludes the writer thread, and leaves it no zxid to write.
+        let _may_fail = self.while_truncating(|| self.disk.remove(Dir::Logs, FLUSHED_FILE));
     }
 
-    /// Writes the file again if it cannot be parsed, or names a txn that was not logged. Returns whether it was damaged.
+    /// Writes `lastLoggedZxid` again if it cannot be parsed, or names a txn that was not logged. Returns whether it was damaged.
     pub(crate) fn rewrite_if_damaged(&self) -> io::Result<bool> {
         let _one_at_a_time = self.writing.lock();
         let files = read_last_logged(&*self.disk)?;
@@ -146,7 +150,7 @@ impl LastLoggedFile {
         Ok(is_damaged)
     }
 
-    /// Writes the file on another thread.
+    /// Writes both files on another thread.
     pub(crate) fn write_on_thread(self: &Arc<Self>) {
         let this = Arc::clone(self);
         if let Err(error) = FILE_WORK.begin(move || this.write()) {
@@ -159,7 +163,7 @@ impl LastLoggedFile {
         }
     }
 
-    /// Forgets which txns are on stable storage, and truncates the log while nobody writes the file.
+    /// Forgets which txns are on stable storage, and runs `truncate` while nobody writes the files. It must lower them itself.
     pub(crate) fn while_truncating<T>(&self, truncate: impl FnOnce() -> T) -> T {
         let _one_at_a_time = self.writing.lock();
         self.durable.store(0, Relaxed);

@@ -94,7 +94,7 @@ impl ServerData {
             // If this fails, the next start may take an interrupted write for damage, which loses nothing.
             let _best_effort = create_flushed(&*disk);
         }
-        last_logged.follow_log()?;
+        last_logged.start_flushed_writer()?;
         let epochs = match (&damage, &settings.ensemble) {
             (Some(damage), _) => damage.epochs,
             (None, Some(_)) => open_epochs(&*disk, recovered.last_zxid)?,

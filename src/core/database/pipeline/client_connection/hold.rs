@@ -104,6 +104,6 @@ impl ClientConnection {
         let _reads = answer_waiting(database, self, &mut state, now, None);
         // The hold may have created the queue, and a connection that only reads should be small again.
         state.queue.take_if(|queue| queue.is_unused());
-        self.has_more_output(state, wake);
+        self.announce_output(state, wake);
     }
 }

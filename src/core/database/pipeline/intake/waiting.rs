@@ -242,7 +242,7 @@ impl IntakePass<'_> {
         if !self.context.limits.throttles() {
             return;
         }
-        let Some(write) = self.state.last_write() else { return };
+        let Some(write) = self.state.last_write_permit() else { return };
         let mut slot = match ticket.and_then(|ticket| ticket.passed.slot) {
             Some(slot) => slot,
             None => self.context.admission.outstanding.ask(1, self.context.waker),

@@ -8,14 +8,14 @@ use crate::time::{Instant, Millis, Now, earliest};
 use crate::wire::ids::{LinkId, Sid};
 
 /// How many times this server tries the leader, or all observer masters, before it looks for a leader again. The leader may
-/// notice its election slightly later than this server.
+/// notice its election slightly later than this server. More rounds follow until `undecided_until`.
 const ROUNDS_MAX: u32 = 12;
 /// A running machine refuses a connection at once. If an attempt has failed after more than this time, no machine has
-/// answered. On a slow network this time grows.
+/// answered. [`Core::join_timeout`] lengthens this time on a slow network.
 const REFUSAL_TIME: Millis = Millis(500);
-/// How long TCP may take to connect. It covers one lost packet, and grows on a slow network.
+/// How long TCP may take to connect. It covers one lost packet, and [`Core::join_timeout`] lengthens it too.
 const CONNECT_TIMEOUT: Millis = Millis(1200);
-/// The longest wait between two rounds.
+/// The longest wait between two rounds, unless `observer.reconnectDelayMs` is longer.
 const REDIAL_MAX: Millis = Millis(1280);
 /// The wait between two rounds before it has doubled.
 const REDIAL_MIN: Millis = Millis(5);
@@ -28,7 +28,7 @@ pub(super) struct Dialling {
     candidates: Vec<Sid>,
     /// The index in `candidates` of the server that is being tried, or was reached.
     at: usize,
-    /// How often all candidates have failed.
+    /// The number of rounds in which all candidates have failed.
     rounds: Backoff,
     /// When the last attempt began.
     dialled_at: Instant,
@@ -41,6 +41,7 @@ pub(super) struct Dialling {
 }
 
 impl Dialling {
+    /// Chooses the candidates. The first attempt needs a call of [`Dialling::dial`].
     pub(super) fn begin(core: &mut Core, now: Now, leader: Sid) -> Self {
         let config = core.quorum();
         let wants_master = config.observer_master_port.is_some() && core.observes();
@@ -87,6 +88,8 @@ impl Dialling {
 
     /// The last attempt has failed. Tries the next server, if there is one. If the leader's machine does not respond at all, it
     /// will not for some time, so an election has to find out whether another server can lead.
+    ///
+    /// Returns the link of the next attempt; `None` if that is left to [`Dialling::tick`].
     pub(super) fn failed(&mut self, core: &mut Core, now: Now) -> Result<Option<LinkId>, Leave> {
         if now.since(self.dialled_at) >= core.join_timeout(REFUSAL_TIME) {
             core.detector.failed_joins.fail(now.instant);
@@ -119,7 +122,8 @@ impl Dialling {
             return Ok(());
         }
         if now.instant < self.undecided_until {
-            // A short delay has used up the rounds early. The leader may begin to listen at any moment, and waits only for a while.
+            // With a small `leaderConnectDelayDuringRetryMs`, the rounds are over before the leader's election is. It may begin to
+            // listen at any moment, and does not wait long for followers. So the waits begin again with the shortest.
             let wait = self.rounds.excusing(ROUNDS_MAX).grow(REDIAL_MIN, REDIAL_MAX);
             self.redial_at = Some(self.undecided_until.min(now.instant + wait));
             return Ok(());
