@@ -179,6 +179,9 @@ pub(super) fn fallback(setting: &Setting) -> Option<(Option<Setting>, String)> {
     // zkServer.sh passes a `-D` option on under the name of its property.
     let is_property = match setting.place {
         SettingSource::Line(..) => matches!(key.in_apache, InApache::Property | InApache::BareProperty),
+        SettingSource::CommandLine if key.family().is_some() => {
+            key.in_apache == InApache::Property && setting.key.starts_with("zookeeper.")
+        }
         SettingSource::CommandLine => key.property().is_some_and(|property| property == setting.key),
         SettingSource::Variable(_) | SettingSource::Ensemble | SettingSource::Default => false,
     };

@@ -255,7 +255,7 @@ mod tests {
         for name in ["/etc/jaas", "=/etc/jaas", "file:/etc/jaas", "=file:///etc/jaas", "FILE://localhost/etc/jaas"] {
             assert_eq!(cfg(&format!("{JAAS_FILE}={name}")).unwrap().sasl.file, Some("/etc/jaas".into()), "{name}");
         }
-        assert!(cfg(&format!("{JAAS_FILE}=")).unwrap_err().ends_with("expected a file"));
+        assert_eq!(cfg(&format!("{JAAS_FILE}=")).unwrap().sasl.file, None);
         assert!(cfg(&format!("{JAAS_FILE}=https://example.com/jaas")).unwrap_err().ends_with("only file: URLs"));
     }
 
