@@ -370,10 +370,16 @@ impl OutstandingChanges {
     }
 
     /// Moves a path in the index `owned`. The owner 0 stands for none.
+    #[inline]
     fn change_owner(&mut self, path: &Arc<str>, before: i64, after: i64) {
-        if before == after {
-            return;
+        // Most znodes have no owner, and their writes should not pay for a call.
+        if before != after {
+            self.move_to_owner(path, before, after);
         }
+    }
+
+    #[inline(never)]
+    fn move_to_owner(&mut self, path: &Arc<str>, before: i64, after: i64) {
         if let EntryRef::Occupied(mut owned) = self.owned.entry_ref(&before) {
             owned.get_mut().remove(path);
             if owned.get().is_empty() {
