@@ -160,7 +160,8 @@ fn keys_keep_an_effect_and_variables_are_still_named() {
             !matches!(&effects[0].1, SettingEffect::Limited(why) if !why.contains(": expected "))
         }
         // What each variable does is tested with its command. This notices that one is removed or renamed.
-        ["variable", name] => sources.contains(&format!("\"{name}\"")),
+        // The records also have ZOOKEEPER, which is the prefix of Confluent's variables.
+        ["variable", name] => sources.contains(&format!("\"{name}\"")) || sources.contains(&format!("\"{name}_\"")),
         _ => panic!("unknown line {fact:?}"),
     }));
 }
