@@ -132,10 +132,12 @@ impl Takeover<'_> {
 
     fn check_network_filters(&self, findings: &mut Findings) {
         let Some(apaches) = self.apaches_unit() else { return };
-        let is_kept = self.zkd.unit.as_ref().is_some_and(|own| !own.list("IPAddressDeny").is_empty());
-        if !apaches.list("IPAddressDeny").is_empty() && !is_kept {
-            let problem =
-                format!("{} keeps addresses out with IPAddressDeny, and no service of zkd does", apaches.name);
+        let denied_by_zkd = match &self.zkd.unit {
+            Some(own) => own.list("IPAddressDeny"),
+            None => Vec::new(),
+        };
+        if let Some(lost) = apaches.list("IPAddressDeny").iter().find(|address| !denied_by_zkd.contains(address)) {
+            let problem = format!("{} has IPAddressDeny={lost}, and no service of zkd has", apaches.name);
             findings.add(problem, NETWORK_FILTERS.map(|key| format!("{key}={}", apaches.list(key).join(" "))));
         }
     }
@@ -168,26 +170,8 @@ impl Takeover<'_> {
 
     /// zkd should have Apache's user: that can use all files now, and can read zkd's files after a rollback.
     fn check_user(&self, unit: &ServiceUnit, used: &BTreeSet<UsedPath>, findings: &mut Findings) {
-        let name = &unit.name;
-        let own = account_of(unit);
-        let apaches = self.apaches_account();
-        let first_problem = match &own {
-            _ if unit.is_on("DynamicUser") => {
-                Some(format!("{name} has DynamicUser, so it may not use the existing files"))
-            }
-            None => {
-                Some(format!("{name} runs as {}, who is not in /etc/passwd", unit.value("User").unwrap_or_default()))
-            }
-            Some(own) => permission_problem(unit, own, used).or_else(|| {
-                let apaches = apaches.as_ref().filter(|_| self.apache.running().is_some())?;
-                let differs = own.user != apaches.user && !own.is_root() && !apaches.is_root();
-                differs.then(|| {
-                    format!("{name} runs as {}, and Apache as {}", user_name(own.user), user_name(apaches.user))
-                })
-            }),
-        };
-        let Some(problem) = first_problem else { return };
-        let Some(apaches) = apaches else { return findings.add(problem, []) };
+        let Some(problem) = self.user_problem(unit, used) else { return };
+        let Some(apaches) = self.apaches_account() else { return findings.add(problem, []) };
         let mut lines =
             vec![format!("User={}", user_name(apaches.user)), format!("Group={}", group_name(apaches.group))];
         if unit.is_on("DynamicUser") {
@@ -206,6 +190,27 @@ impl Takeover<'_> {
             }
             Some(_) => findings.add(format!("{problem}; give that user access"), []),
         }
+    }
+
+    /// Why the service's present user will not do.
+    fn user_problem(&self, unit: &ServiceUnit, used: &BTreeSet<UsedPath>) -> Option<String> {
+        let name = &unit.name;
+        if unit.is_on("DynamicUser") {
+            return Some(format!("{name} has DynamicUser, so it may not use the existing files"));
+        }
+        let Some(own) = account_of(unit) else {
+            let user = unit.value("User").unwrap_or_default();
+            return Some(format!("{name} runs as {user}, who is not in /etc/passwd"));
+        };
+        if let Some(problem) = permission_problem(unit, &own, used) {
+            return Some(problem);
+        }
+        let apaches = self.apache.running()?.process.account()?;
+        // As root, zkd gives its files to the owner of their directory, and Apache can read anybody's.
+        if own.user == apaches.user || own.is_root() || apaches.is_root() {
+            return None;
+        }
+        Some(format!("{name} runs as {}, and Apache as {}", user_name(own.user), user_name(apaches.user)))
     }
 }
 

@@ -180,12 +180,14 @@ def check_kafka(options) -> str:
 
         host.write("/etc/systemd/system/coordinator.service", unit)
         host.write("/etc/default/coordinator", "KAFKA_OPTS=%s %s\n" % (QUICK, LOGIN))
+        # A filter of its own must not pass for Apache's.
+        host.write("/etc/systemd/system/zkd.service.d/filter.conf", "[Service]\nIPAddressDeny=198.51.100.0/24\n")
         host.install_service()
         debian.run("systemctl restart coordinator; systemctl start kafka")
         host.migrate_and_roll_back()
         assert debian.run("systemctl is-active kafka; grep Requires /etc/systemd/system/kafka.service") == "active\nRequires=coordinator.service"
         assert "/home/kafka/data" in debian.run("systemctl show --property RequiresMountsFor zkd")
-        assert debian.run("systemctl show --value --property IPAddressDeny zkd") == "192.0.2.0/24"
+        assert "192.0.2.0/24" in debian.run("systemctl show --property IPAddressDeny zkd")
     return "kafka: a server with its own unit and user is ready, and keeps a login requirement in both directions"
 
 
