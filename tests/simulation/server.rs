@@ -215,8 +215,8 @@ impl World {
         let was_repairing = std::mem::replace(&mut self.servers[node].is_repairing, damage.is_some());
         assert!(!was_repairing || damage.is_some(), "[repair] {} starts with the rest of its files", self.name(node));
         self.servers[node].is_lost = last == Zxid(-1) || recovered_state.record.is_none();
-        let recorded = recovered_state.record.as_ref().and_then(|record| record.epochs.starts().last());
-        self.locks.has_lost_record |= recorded.is_some_and(|start| start.epoch < epochs.current);
+        let record = recovered_state.record.as_ref();
+        self.locks.has_lost_record |= record.is_some_and(|record| record.is_outdated(epochs.current));
         if has_rot && last == Zxid(-1) {
             self.invariants.found_damage(node);
         }

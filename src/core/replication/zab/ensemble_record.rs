@@ -11,13 +11,16 @@ use std::io;
 use super::{Ensemble, EpochHistory, EpochStart};
 use crate::database::storage::disk::read_if_exists;
 use crate::database::storage::{Dir, Disk};
-use crate::wire::ids::{Sid, Zxid};
+use crate::wire::ids::{Epoch, Sid, Zxid};
 
 /// The content of the file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct EnsembleRecord {
     /// The epochs of this server's history.
     pub epochs: EpochHistory,
+    /// The epoch with which `epochs` ended, before this server dropped it for a leader that lacks it. `None` once the list has
+    /// reached it again. Without this, a crash during the synchronisation would leave what looks like the work of Apache.
+    pub dropped_epoch: Option<Epoch>,
     /// The configurations of which the last leader required a quorum: one, or several while the static configuration changes.
     /// Empty with `reconfigEnabled`: then the txn log tells the members.
     pub configurations: Vec<Ensemble>,
@@ -28,6 +31,18 @@ pub struct EnsembleRecord {
 impl EnsembleRecord {
     /// The file's name, in the snapshot directory. Apache servers ignore it.
     pub const FILE: &'static str = "ensembleRecord";
+
+    /// The newest epoch that zkd has recorded with these data.
+    #[must_use]
+    pub fn newest_epoch(&self) -> Option<Epoch> {
+        self.epochs.last_epoch().max(self.dropped_epoch)
+    }
+
+    /// Whether Apache has joined the epoch `current` with these data. zkd records each epoch before it joins it.
+    #[must_use]
+    pub fn is_outdated(&self, current: Epoch) -> bool {
+        self.newest_epoch().is_some_and(|newest| newest < current)
+    }
 
     /// Reads the file's text.
     ///
@@ -42,7 +57,8 @@ impl EnsembleRecord {
         }
         let sids = text.lines().find_map(|line| line.strip_prefix(UNLEASED));
         let unleased = sids.and_then(|sids| sids.split_whitespace().map(|sid| sid.parse().ok().map(Sid)).collect());
-        let mut record = Self { unleased, ..Self::default() };
+        let dropped_epoch = text.lines().find_map(|line| line.strip_prefix(DROPPED)?.trim().parse().ok());
+        let mut record = Self { dropped_epoch, unleased, ..Self::default() };
         let lines: Vec<_> =
             text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
         let mut sections = lines.split(|line| *line == MEMBERS);
@@ -83,6 +99,8 @@ impl EnsembleRecord {
 const CHECKSUM: &str = "# CRC-32 ";
 /// Begins the line with [`EnsembleRecord::unleased`], which earlier releases take for a comment.
 const UNLEASED: &str = "# members without leases:";
+/// Begins the line with [`EnsembleRecord::dropped_epoch`], which earlier releases take for a comment.
+const DROPPED: &str = "# dropped epoch:";
 /// The line before each configuration.
 const MEMBERS: &str = "members";
 
@@ -104,6 +122,9 @@ impl fmt::Display for EnsembleRecord {
         if let Some(sids) = &self.unleased {
             writeln!(f, "{}", sids.iter().fold(UNLEASED.to_owned(), |line, sid| format!("{line} {}", sid.0)))?;
         }
+        if let Some(epoch) = self.dropped_epoch {
+            writeln!(f, "{DROPPED} {epoch}")?;
+        }
         for EpochStart { epoch, after, mark } in self.epochs.starts() {
             writeln!(f, "epoch {epoch} after {:x} mark {mark:x}", after.0)?;
         }
@@ -124,6 +145,7 @@ mod tests {
         let members = |text: &str| Ensemble::parse(text).expect("members");
         let mut record = EnsembleRecord {
             configurations: vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2")],
+            dropped_epoch: Some(3),
             unleased: Some([Sid(2), Sid(3)].into()),
             ..EnsembleRecord::default()
         };
@@ -131,6 +153,18 @@ mod tests {
         record.epochs.begin(EpochStart { epoch: 2, after: Zxid::new(1, 17), mark: 0 });
         assert_eq!(EnsembleRecord::parse(&record.to_string()), Ok(record));
         assert_eq!(EnsembleRecord::parse(&EnsembleRecord::default().to_string()), Ok(EnsembleRecord::default()));
+    }
+
+    #[test]
+    fn a_record_is_outdated_only_by_an_epoch_that_it_has_never_had() {
+        let mut record = EnsembleRecord::default();
+        record.epochs.begin(EpochStart { epoch: 2, after: Zxid::ZERO, mark: 7 });
+        assert!(!record.is_outdated(2));
+        assert!(record.is_outdated(3));
+
+        record.dropped_epoch = Some(3);
+        assert!(!record.is_outdated(3));
+        assert!(record.is_outdated(4));
     }
 
     #[test]

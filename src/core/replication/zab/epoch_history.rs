@@ -72,6 +72,12 @@ impl EpochHistory {
         &self.starts
     }
 
+    /// The newest epoch in the list.
+    #[must_use]
+    pub fn last_epoch(&self) -> Option<Epoch> {
+        self.starts.last().map(|start| start.epoch)
+    }
+
     /// Adds a new epoch. It replaces an earlier attempt with the same number, and all epochs after that. Epochs that began after
     /// a later txn are not in this history either: a learner records them before it has their txns.
     pub fn begin(&mut self, start: EpochStart) {

@@ -18,7 +18,7 @@ use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
 use crate::replication::zab::{EnsembleRecord, EpochHistory, HistoryState, OwnHistory, StateSummary};
 use crate::time::Instant;
-use crate::wire::ids::{Sid, Zxid};
+use crate::wire::ids::{Epoch, Sid, Zxid};
 use crate::wire::txn::{LogEntry, Txn, TxnHeader};
 
 /// How many of the newest txns are looked for in a snapshot that is to replace this server's database.
@@ -108,6 +108,16 @@ impl Provenance {
         let unleased = record.unleased.as_ref().map(|sids| sids.iter().map(|sid| (*sid, Instant::MAX)).collect());
         Self { state, known_committed: Zxid::ZERO, record, unleased, forks_after: None, refusals: Backoff::NONE }
     }
+
+    /// [`EnsembleRecord::dropped_epoch`] of a record that gets the list `epochs`.
+    pub(super) fn epoch_dropped_by(&self, epochs: &EpochHistory) -> Option<Epoch> {
+        // Nothing that was recorded about a replaceable history holds for the one that takes its place.
+        if self.state == HistoryState::Replaceable {
+            return None;
+        }
+        let newest = self.record.newest_epoch();
+        if newest > epochs.last_epoch() { newest } else { None }
+    }
 }
 
 impl Core {
@@ -123,10 +133,11 @@ impl Core {
     /// established, and the history may have gone on before them.
     pub(crate) fn doubt_outdated_record(&mut self) {
         let Provenance { record, unleased, known_committed, .. } = &mut self.provenance;
-        if record.epochs.starts().last().is_some_and(|last| last.epoch < self.epochs.current) {
+        if record.is_outdated(self.epochs.current) {
             let with_txns =
                 record.epochs.starts().iter().map(|start| start.epoch).find(|epoch| *epoch == self.log.last.epoch());
             record.epochs.truncate(with_txns.unwrap_or_else(|| known_committed.epoch()));
+            record.dropped_epoch = None;
             *unleased = None;
         }
     }
@@ -198,10 +209,10 @@ impl Core {
         if !self.has_history() {
             return false;
         }
-        let own = &self.provenance.record.epochs;
+        let record = &self.provenance.record;
         match epochs {
-            Some(leader) => !leader.has_common_epoch(own),
-            None => own.starts().is_empty() || self.is_untouched(),
+            Some(leader) => !leader.has_common_epoch(&record.epochs),
+            None => record.newest_epoch().is_none() || self.is_untouched(),
         }
     }
 
@@ -270,7 +281,8 @@ impl Core {
         let own = &self.provenance.record.epochs;
         let committed = self.provenance.known_committed.max(Zxid::new(self.log.last.epoch(), 0));
         let has_lost_marks = own.was_led_by_apache() || epochs.is_some_and(EpochHistory::was_led_by_apache);
-        if has_lost_marks && !own.starts().is_empty() { committed } else { Zxid(i64::MAX) }
+        let has_record = self.provenance.record.newest_epoch().is_some();
+        if has_lost_marks && has_record { committed } else { Zxid(i64::MAX) }
     }
 
     /// Whether this server has a history that a leader has to continue. The beginning of an epoch stands for all txns before it.

@@ -389,7 +389,8 @@ impl Core {
             configurations = committed.into_iter().collect();
         }
         let unleased = self.provenance.unleased.as_ref().map(|list| list.keys().copied().collect());
-        let record = EnsembleRecord { epochs, configurations, unleased };
+        let dropped_epoch = self.provenance.epoch_dropped_by(&epochs);
+        let record = EnsembleRecord { epochs, dropped_epoch, configurations, unleased };
         if record != self.provenance.record {
             self.provenance.record = record.clone();
             self.outbox.after_log(Output::WriteEnsembleRecord(Box::new(record)));
