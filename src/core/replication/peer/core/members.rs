@@ -9,9 +9,9 @@ use super::{Core, OracleAnswer};
 use crate::config::ServerSpec;
 use crate::database::storage::epochs::is_epoch_of_restore;
 use crate::events::Event;
-use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
 use crate::replication::peer::role_status::Mode;
+use crate::replication::peer::{Output, can_be_repaired};
 use crate::replication::zab::{
     Ensemble, EnsembleRecord, EpochHistory, HistoryState, Membership, Notification, PeerFeatures, Quorums,
     reconfiguration,
@@ -166,13 +166,21 @@ impl Core {
             committed.as_ref().is_some_and(|known| known.version() == version && !known.same_quorums(self.members()));
         let lacks_version = version == 0 && newest.is_some();
         let are_operators_files = lacks_committed || has_edited_voters || lacks_version;
-        if !are_operators_files {
+        if are_operators_files {
+            let mut in_database: Vec<_> = committed.into_iter().chain(newest).collect();
+            in_database.dedup();
+            self.reconfigure(|membership| membership.keep_files_over(in_database));
+        } else if !self.depends_on_saved_proposal() {
             self.reconfigure(|membership| membership.recover(last, newest));
-            return;
         }
-        let mut in_database: Vec<_> = committed.into_iter().chain(newest).collect();
-        in_database.dedup();
-        self.reconfigure(|membership| membership.keep_files_over(in_database));
+    }
+
+    /// A server without its log cannot tell whether it has acknowledged the proposal in its files. If the active members have no
+    /// quorum without this server, only the proposed ones can have a leader for it.
+    fn depends_on_saved_proposal(&self) -> bool {
+        let has_lost_log = self.log.last == Zxid(-1);
+        let has_oracle = self.quorum().oracle.is_some();
+        has_lost_log && !can_be_repaired(self.me(), self.members(), has_oracle)
     }
 
     /// With `reconfigEnabled`: the last members that this server has known to be committed.
