@@ -14,7 +14,7 @@ SECONDS, SECONDS_QUICK = 15, 1
 
 def measure(bench: Bench, rows: list[Row]) -> None:
     (row,) = rows
-    for number in range(1, bench.options.long_rounds + 1):
+    for number in range(1, bench.options.rounds + 1):
         for kind in bench.contenders:
             with bench.attempt(f"row {row.name} of {kind}"):
                 found = flood.Measurements()

@@ -25,7 +25,7 @@ BASE_SECONDS = 3
 def measure(bench, rows):
     (row,) = rows
     share = shares(bench.options.sessions, bench.options.per_process)
-    for number in range(1, bench.options.long_rounds + 1):
+    for number in range(1, bench.options.rounds + 1):
         for kind in bench.contenders:
             server = servers.Several([bench.make(kind) for _ in share])
             try:

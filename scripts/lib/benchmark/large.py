@@ -1,4 +1,4 @@
-"""Rows about a large tree. One server is filled once and then goes through the steps of all selected rows.
+"""Rows about a large tree. In each round, one server is filled and then goes through the steps of all selected rows.
 
 The snapshot schedule is the server's default: nothing here sets snapCount or snapSizeLimitInKb.
 """
@@ -23,7 +23,6 @@ HEAP = "-Xmx8g"
 LATENCY_SECONDS_MAX = 60
 SLICE_SECONDS_MAX = 10
 SLICES_MAX = 200
-CYCLES_MAX = 2
 # The log's growth for this many sets gives the length of one.
 SAMPLE_SETS = 20_000
 PIPELINED = ("--connections", "8", "--depth", "64")
@@ -33,28 +32,29 @@ AT_RATE = ("--connections", "64", "--rate", str(SETS_PER_SECOND))
 
 def measure(bench: Bench, rows: list[Row]) -> None:
     """The group `large`: all kinds of servers."""
-    for kind in bench.contenders:
-        if kind.startswith("Apache 3.8"):
-            progress(f"{kind} is left out: it has no command that takes a snapshot")
-        else:
-            LargeTree(bench, rows, kind, bench.options.large_znodes).measure()
-    for row in rows:
-        if step_of(row) == "multi" and bench.options.floor:
-            with bench.running(["floor"]) as running:
-                args = [*MULTIS, "--size", str(bench.options.size), "--seconds", str(bench.options.seconds)]
-                bench.keep(row, "floor", 1, bench.run(running["floor"], args, running.values()))
+    for number in range(1, bench.options.rounds + 1):
+        for kind in bench.contenders:
+            if kind.startswith("Apache 3.8"):
+                progress(f"{kind} is left out: it has no command that takes a snapshot")
+            else:
+                LargeTree(bench, rows, kind, bench.options.large_znodes).measure(number)
+        for row in rows:
+            if step_of(row) == "multi" and bench.options.floor:
+                with bench.running(["floor"]) as running:
+                    args = [*MULTIS, "--size", str(bench.options.size), "--seconds", str(bench.options.seconds)]
+                    bench.keep(row, "floor", number, bench.run(running["floor"], args, running.values()))
 
 
 def measure_huge(bench: Bench, rows: list[Row]) -> None:
-    """The group `huge`: zkd and the baseline, and zkd with a smaller tree for comparison."""
+    """The group `huge`: zkd and the baseline, and zkd with a smaller tree for comparison. It has only one round."""
     znodes = bench.options.huge_znodes
     reference = znodes // 2 if bench.options.quick else REFERENCE_ZNODES
     if reference < znodes:
         of_tree = [row for row in rows if step_of(row) != "empty"]
-        LargeTree(bench, of_tree, "zkd", reference, f"zkd, {reference:,} znodes").measure()
+        LargeTree(bench, of_tree, "zkd", reference, f"zkd, {reference:,} znodes").measure(1)
     for kind in bench.contenders:
         if not kind.startswith("Apache"):
-            LargeTree(bench, rows, kind, znodes).measure()
+            LargeTree(bench, rows, kind, znodes).measure(1)
 
 
 def step_of(row: Row) -> str:
@@ -81,7 +81,7 @@ class LargeTree:
         server.enable_admin(self.options.ports)
         return server
 
-    def measure(self) -> None:
+    def measure(self, round_number: int) -> None:
         steps = {"fill": self.fill, "kill": self.start_after_kill, "snapshot": self.snapshot, "start": self.start_from_snapshot,
                  "latency": self.latency, "latency-snapshot": self.latency_during_snapshot, "multi": self.multis,
                  "cycles": self.cycles, "follower": self.follower, "empty": self.latency_of_empty_tree}
@@ -96,7 +96,7 @@ class LargeTree:
                     with self.bench.attempt(f"step {name} of {self.column}"):
                         report = step() | {"znodes": self.znodes, "size_bytes": self.options.size}
                         if name in self.rows:
-                            self.bench.keep(self.rows[name], self.column, 1, report)
+                            self.bench.keep(self.rows[name], self.column, round_number, report)
         finally:
             self.server.kill()
             self.server.remove()
@@ -175,7 +175,7 @@ class LargeTree:
                 "seconds": time.monotonic() - began, "peak_bytes": self.server.peak()}
 
     def cycles(self) -> Report:
-        """Compares the snapshots of whole cycles with the log from the first one's zxid to that of the one after the last.
+        """Compares a snapshot with the log since the snapshot before it.
 
         The sets are unthrottled, but pause while a snapshot is written. Otherwise the result would only show how much log fits
         into the duration of a snapshot, and would be lower than at a moderate write rate.
@@ -189,7 +189,7 @@ class LargeTree:
         generator = server.start_bench([*self.sets, *PIPELINED, "--seconds", "86400"])
         try:
             # The first snapshot only ends the cycle that the earlier steps have begun.
-            for _ in range(1 + min(self.options.rounds, CYCLES_MAX)):
+            for _ in range(2):
                 generator.send_signal(signal.SIGCONT)
                 data_files.wait_while_running(server, lambda: generator.poll() is not None or data_files.newest_snapshot_zxid(server) > zxids[-1],
                                       "it begins a snapshot")
@@ -202,8 +202,8 @@ class LargeTree:
                 server.purge()
         finally:
             servers.kill_all([generator])
-        logged, cycles = (zxids[-1] - zxids[1]) * txn_bytes, len(sizes) - 1
-        return {"snapshot_bytes_per_log_byte": sum(sizes[1:]) / logged, "log_bytes_per_cycle": logged / cycles, "cycles": cycles,
+        logged = (zxids[-1] - zxids[-2]) * txn_bytes
+        return {"snapshot_bytes_per_log_byte": sizes[-1] / logged, "log_bytes_per_cycle": logged,
                 "txn_bytes": txn_bytes, "zxids": zxids[1:], "sizes": sizes, "peak_bytes": server.peak()}
 
     def multis(self) -> Report:

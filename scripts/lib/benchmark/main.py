@@ -105,7 +105,7 @@ def parse_options(doc):
                         help=f"comma-separated Apache versions ({', '.join(servers.APACHE)}), or none (default %(default)s)")
     parser.add_argument("--java-options", help=f"JVM options for Apache (default -Xmx1000m, as in zkServer.sh; publish {LARGE_HEAP})")
     parser.add_argument("--floor", action="store_true",
-                        help="also measure the baseline: a single-threaded stub server that returns canned responses")
+                        help="also measure a stub server that returns canned responses on one thread")
     parser.add_argument("--only", metavar="NAMES", help="comma-separated rows or groups; the groups are "
                         + ", ".join(rows.GROUPS))
     parser.add_argument("--rounds", type=int, help="number of runs per server (default 3, quick 1)")
@@ -139,8 +139,6 @@ def parse_options(doc):
     for name, defaults in DEFAULTS.items():
         if getattr(options, name) is None:
             setattr(options, name, defaults[2 if options.quick else 1 if options.publish else 0])
-    # For rows in which one round starts new servers and takes half a minute.
-    options.long_rounds = 1 if options.publish else options.rounds
     options.floor |= options.publish
     options.results = Path(options.results or ROOT / "target" / "bench" / ("quick" if options.quick else "published"))
     options.apache = [] if options.apache == "none" else options.apache.split(",")

@@ -57,13 +57,32 @@ def write_region(source: Path, target: Path, text: str) -> None:
     target.write_text(new, encoding="utf-8")
 
 
+def values(record: Record, line: Line, kind: str) -> list[float]:
+    """The figure in each round."""
+    found: list[float] = table.values_of(record.rows.get(line.row, {}).get(kind, []), line.key)
+    return found
+
+
 def value(record: Record, line: Line, kind: str) -> float | None:
-    values = table.values_of(record.rows.get(line.row, {}).get(kind, []), line.key)
-    return statistics.median(values) if values else None
+    found = values(record, line, kind)
+    return statistics.median(found) if found else None
 
 
 def advantage(record: Record, line: Line) -> float | None:
     return table.advantage(value(record, line, "zkd"), value(record, line, APACHE), line.figure)
+
+
+def is_within_noise(record: Record, line: Line) -> bool:
+    """Whether the ranges of zkd and Apache overlap, so that the rounds do not show which is better."""
+    of_zkd = values(record, line, "zkd")
+    of_apache = values(record, line, APACHE)
+    return min(of_zkd) <= max(of_apache) and min(of_apache) <= max(of_zkd)
+
+
+def advantage_cell(record: Record, line: Line) -> str:
+    times = advantage(record, line)
+    text: str = table.factor(times)
+    return f"{text} (within noise)" if times and is_within_noise(record, line) else text
 
 
 def filled_in(record: Record, line: Line, title: str) -> str:
@@ -73,24 +92,39 @@ def filled_in(record: Record, line: Line, title: str) -> str:
 
 
 def cell(record: Record, line: Line, kind: str) -> str:
-    """With three significant digits: repeated runs differ by more than that."""
-    found = value(record, line, kind)
-    if found is None:
+    """The median, and in parentheses the lowest and the highest round."""
+    found = values(record, line, kind)
+    if not found:
         return "not measured" if kind in line.kinds else "–"
-    found, unit = found / line.figure.scale, line.figure.unit
-    while unit in LARGER_UNITS and found >= 1000:
-        found, unit = found / 1000, LARGER_UNITS[unit]
-    rounded = float(f"{found:.3g}")
-    digits = 0 if abs(rounded) >= 100 or (not unit and rounded.is_integer()) else 1 if abs(rounded) >= 10 else 2
-    return table.with_unit(f"{rounded:,.{digits}f}", unit)
+    median = statistics.median(found)
+    scale = line.figure.scale
+    unit = line.figure.unit
+    while unit in LARGER_UNITS and median / scale >= 1000:
+        scale *= 1000
+        unit = LARGER_UNITS[unit]
+    text: str = table.with_unit(rounded(median / scale, unit), unit)
+    if len(found) == 1:
+        return f"{text} (one round)"
+    lowest = rounded(min(found) / scale, unit)
+    highest = rounded(max(found) / scale, unit)
+    return text if lowest == highest else f"{text} ({lowest}–{highest})"
+
+
+def rounded(number: float, unit: str) -> str:
+    """With three significant digits: repeated runs differ by more than that."""
+    number = float(f"{number:.3g}")
+    is_count = not unit and number.is_integer()
+    if abs(number) >= 100 or is_count:
+        return f"{number:,.0f}"
+    return f"{number:.1f}" if abs(number) >= 10 else f"{number:.2f}"
 
 
 def page_text(record: Record) -> str:
-    lines = table.head(["Workload and figure", "zkd", APACHE, "Floor", "Advantage"])
+    lines = table.head(["Workload and figure", "zkd", APACHE, "Baseline (stub)", "Advantage"])
     for title, section in SECTIONS.items():
         lines.append(table.line([f"**{filled_in(record, section[0], title)}**", "", "", "", ""]))
         lines += [table.line([filled_in(record, line, line.title), *(cell(record, line, kind) for kind in ("zkd", APACHE, "floor")),
-                              table.factor(advantage(record, line))]) for line in section]
+                              advantage_cell(record, line)]) for line in section]
     return "\n\n".join(["\n".join(lines), "### Hardware and versions", *map(wrapped, provenance(record))])
 
 
@@ -106,7 +140,7 @@ def provenance(record: Record) -> list[str]:
         paragraphs.append(
             f"{which}{exception} come from one run of `{run['command']}` on {run['day']}, which took {duration(run['elapsed'])}, at commit "
             f"{run.get('commit', 'unknown')}. Machine: {run['machine']}. Java: {run['java']}, with `{run['java_options']}`{heap}. "
-            f"Rounds per load: {run['rounds']}, of {run['seconds']:g} s each.")
+            f"Rounds per figure: {run['rounds']}; a load runs for {run['seconds']:g} s in each.")
     return paragraphs + table.other_processes([record.rows[name] for name in names])
 
 
@@ -124,7 +158,7 @@ def readme_text(record: Record) -> str:
               for line in LINES if line.is_headline]
     image = [f"![Bar chart of zkd's advantage over {APACHE} in each workload]({CHART})"] if chart_bars(record) else []
     machines = dict.fromkeys(record.run_of[line.row]["machine"] for line in LINES if line.row in record.rows)
-    return "\n\n".join([*image, "\n".join(lines), wrapped(f"Measured on {' and on '.join(machines)}.")])
+    return "\n\n".join([*image, "\n".join(lines), wrapped(f"Medians, with the range of the rounds. Measured on {' and on '.join(machines)}.")])
 
 
 def chart_bars(record: Record) -> list[tuple[str, float]]:

@@ -88,12 +88,14 @@ def measure_kind(bench: Bench, rows: list[Row], kind: str, distance: Distance, i
         else:
             port, other = (follower.port for follower in whole.followers())
             readers = {"stale_at_leader": whole.leader().port, "stale_at_follower": other}
-        reports: dict[float, Report] = {}
+        reports: dict[float, list[Report]] = {}
         for row in rows:
             distance.round_trip_ms = row.point
             if row.point not in reports:
-                reports[row.point] = writes_at(port, readers, f"/{row.name}", bench.options.seconds)
-            bench.keep(row, kind, 1, reports[row.point])
+                paths = [f"/{row.name}-{number}" for number in range(bench.options.rounds)]
+                reports[row.point] = [writes_at(port, readers, path, bench.options.seconds) for path in paths]
+            for number, report in enumerate(reports[row.point], 1):
+                bench.keep(row, kind, number, report)
     finally:
         whole.remove()
 

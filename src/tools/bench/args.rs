@@ -42,7 +42,7 @@ pub enum Workload {
     Slow,
     /// Wait up to --seconds for the server to respond to a read of --root.
     Wait,
-    /// Run a stub server that stores nothing, to measure the best performance possible on this machine.
+    /// Run a stub server that stores nothing, as a baseline for what the network and the disk cost.
     Floor,
 }
 

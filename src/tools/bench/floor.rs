@@ -1,5 +1,5 @@
 //! `floor`: a stub server. On one thread, it splits the input into requests and builds each response from the request alone;
-//! writes wait for a shared fdatasync. No real server can do less work, so this is the baseline for comparisons.
+//! writes wait for a shared fdatasync. It is a baseline for comparisons, and no lower bound: a server may batch better.
 //!
 //! It answers the requests of the load generator, well enough for the generator's checks, and no others. From the creates before a
 //! load it learns the length of its responses.
