@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use super::findings::{Finding, Severity, Subject};
 use super::{Member, MemberInfo};
 use crate::config::ProtectionKind;
 use crate::wire::ids::Zxid;
 
-/// A sentence for each member with Apache or an older release that lacks a protection which another member reports.
-pub(super) fn silent_gaps(members: &[Member]) -> Vec<String> {
+/// A finding for each member with Apache or an older release that lacks a protection which another member reports.
+pub(super) fn silent_gaps(members: &[Member]) -> Vec<Finding> {
     let infos = || members.iter().filter_map(|member| Some((member, member.info.as_ref()?)));
     let names: BTreeSet<_> =
         infos().flat_map(|(_, info)| info.protections.iter().flatten()).map(String::as_str).collect();
-    let sentence = |(member, info): (&Member, &MemberInfo)| {
+    let finding = |(member, info): (&Member, &MemberInfo)| {
         // 0.3.0 takes damaged settings for none.
         let has_none =
             info.role.has_quorum() && info.shared_settings.as_ref().is_some_and(|state| state.zxid() == Zxid::ZERO);
@@ -28,9 +29,10 @@ pub(super) fn silent_gaps(members: &[Member]) -> Vec<String> {
             false => "check sharedSettings and sharedSettings.ignore in its zoo.cfg",
         };
         let list = Some(ProtectionKind::list(&lacking)).filter(|list| !list.is_empty())?;
-        Some(format!("{} does not enforce the shared {list}: {why}.", member.name()))
+        let text = format!("does not enforce the shared {list}: {why}");
+        Some(Finding::of_member(member, Subject::Other, Severity::Warning, &text))
     };
-    infos().filter(|(_, info)| info.protections.is_none()).filter_map(sentence).collect()
+    infos().filter(|(_, info)| info.protections.is_none()).filter_map(finding).collect()
 }
 
 #[cfg(test)]
@@ -53,12 +55,11 @@ mod tests {
                 of_0_3_0("superDigest"),
                 of_0_3_0("appRule.*"),
             ];
-            silent_gaps(
-                &(1..)
-                    .zip(infos)
-                    .map(|(id, info)| Member { id: Some(id), info: Some(info), ..Member::default() })
-                    .collect::<Vec<_>>(),
-            )
+            let members: Vec<_> = (1..)
+                .zip(infos)
+                .map(|(id, info)| Member { id: Some(id), info: Some(info), ..Member::default() })
+                .collect();
+            silent_gaps(&members).into_iter().map(|gap| gap.text).collect::<Vec<_>>()
         };
         assert!(gaps(&[]).is_empty());
         assert_eq!(

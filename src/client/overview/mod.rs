@@ -6,6 +6,7 @@ mod collect;
 mod differences;
 mod endpoint;
 mod enforcement;
+mod findings;
 mod targets;
 mod verdict;
 
@@ -18,8 +19,9 @@ pub(super) use ask::{addresses_of, open};
 pub use collect::{collect, collect_around};
 pub(crate) use differences::{differing_settings, server_names};
 pub use endpoint::Endpoint;
+pub use findings::{Finding, Severity, Subject};
 pub use targets::{InvalidTarget, NamedServer, Route, Targets};
-pub use verdict::{Level, Verdict};
+pub use verdict::{Assessment, Level, Verdict};
 
 use super::admin::AdminUrl;
 use crate::config::SharingConfig;
@@ -91,7 +93,14 @@ impl Overview {
             let warnings = member.info.iter().flat_map(|info| &info.unenforced);
             warnings.map(|text| format!("{} {text}.", member.name())).collect()
         };
-        self.members.iter().flat_map(of_member).chain(enforcement::silent_gaps(&self.members)).collect()
+        let silent = enforcement::silent_gaps(&self.members).into_iter().map(|gap| gap.text);
+        self.members.iter().flat_map(of_member).chain(silent).collect()
+    }
+
+    /// The verdict in its parts.
+    #[must_use]
+    pub fn assessment(&self) -> Assessment {
+        verdict::assess_named(&self.members, &self.known)
     }
 
     /// Removes the names of znodes from the warnings.

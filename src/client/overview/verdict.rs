@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::enforcement::silent_gaps;
+use super::findings::{Finding, Severity, Subject};
 use super::{Absence, KnownMember, Member, MemberInfo, differing_settings};
 use crate::config::{ServerRole, ServerSpec};
 use crate::operations::health::failures_tolerated;
@@ -48,8 +49,44 @@ pub struct Verdict {
     pub text: String,
 }
 
+/// A verdict in its parts.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct Assessment {
+    /// The verdict without the notices among the findings.
+    pub summary: Verdict,
+    /// All that needs attention, in the order of the verdict's sentences.
+    pub findings: Vec<Finding>,
+}
+
+impl Assessment {
+    /// `conclusion` says what the problems mean for writes.
+    fn new(level: Level, mut findings: Vec<Finding>, conclusion: &str) -> Self {
+        let mut sentences: Vec<_> = findings.iter().map(|finding| finding.text.as_str()).collect();
+        if !conclusion.is_empty() {
+            sentences.push(conclusion);
+        }
+        let summary = Verdict { level, text: sentences.join(" ") };
+        let severity = match level {
+            Level::Healthy | Level::Degraded => return Self { summary, findings },
+            Level::AtRisk | Level::Unknown => Severity::Warning,
+            Level::Failed | Level::SplitBrain => Severity::Failure,
+        };
+        findings.push(Finding::of_ensemble(Subject::Quorum, severity, conclusion.to_owned()));
+        Self { summary, findings }
+    }
+
+    /// The summary, followed by the notices.
+    fn verdict(self) -> Verdict {
+        let mut verdict = self.summary;
+        let notices = self.findings.iter().filter(|finding| finding.severity == Severity::Notice);
+        verdict.text.extend(notices.flat_map(|notice| [" ", &notice.text]));
+        verdict
+    }
+}
+
 /// `is_complete`: whether a server or a configuration file has listed the members. Apache's servers do not.
-fn judge(members: &[Member], is_complete: bool) -> Verdict {
+fn assess(members: &[Member], is_complete: bool) -> Assessment {
     let leader = leader(members).and_then(|member| member.info.as_ref());
     let problems: Vec<_> =
         members.iter().flat_map(|member| problems(member, leader)).chain(silent_gaps(members)).collect();
@@ -58,7 +95,7 @@ fn judge(members: &[Member], is_complete: bool) -> Verdict {
             "Split brain: {one} and {other} are both leaders, of different databases. Stop the clients' writes, and decide which \
              data to keep."
         );
-        return Verdict { level: Level::SplitBrain, text: [problems, vec![text]].concat().join(" ") };
+        return Assessment::new(Level::SplitBrain, problems, &text);
     }
     let standalone = infos(members).find(|info| info.role == Mode::Standalone);
     let (level, end) = match (standalone, leader) {
@@ -97,15 +134,16 @@ fn judge(members: &[Member], is_complete: bool) -> Verdict {
         (None, Some(_)) if problems.is_empty() => (Level::Healthy, "Healthy: all members are up."),
         (None, Some(_)) => (Level::Degraded, "Writable, and the ensemble can tolerate one more failure."),
     };
-    let mut text = problems.join(" ");
-    if !text.is_empty() && !end.is_empty() {
-        text.push(' ');
-    }
-    Verdict { level, text: text + end }
+    Assessment::new(level, problems, end)
 }
 
-/// Like [`judge`], but servers that the user has named and that are not among the `known` members do not affect the level.
+/// The verdict of [`assess_named`].
 pub(super) fn judge_named(all: &[Member], known: &[KnownMember]) -> Verdict {
+    assess_named(all, known).verdict()
+}
+
+/// Like [`assess`], but servers that the user has named and that are not among the `known` members do not affect the level.
+pub(super) fn assess_named(all: &[Member], known: &[KnownMember]) -> Assessment {
     let is_known = |id| known.iter().any(|member| member.id == id);
     let all_answer = known.iter().all(|known| all.iter().any(|one| one.id == Some(known.id) && one.info.is_some()));
     let is_outsider = |one: &Member| match (one.id, &one.info) {
@@ -119,17 +157,30 @@ pub(super) fn judge_named(all: &[Member], known: &[KnownMember]) -> Verdict {
         Some(_) => format!("{} is not a member. ", one.name()),
         None => format!("{} does not answer, but all members do at other addresses. ", one.name()),
     };
-    let Verdict { level, mut text } = judge(&members, !known.is_empty());
-    let leader = leader(&members).and_then(|leader| leader.info.as_ref());
-    for member in &members {
-        let other = member.info.as_ref().zip(leader).and_then(|(info, leader)| other_ensemble(info, leader));
-        text.extend(other.map(|id| format!(" {} has the data of another ensemble, {id}.", member.name())));
-        text.extend(
-            member.info.iter().flat_map(|info| &info.notices).map(|notice| format!(" {} {notice}.", member.name())),
-        );
+    let mut assessment = assess(&members, !known.is_empty());
+    assessment.summary.text.insert_str(0, &outsiders.iter().map(note).collect::<String>());
+    assessment.findings.extend(notices(&members));
+    assessment
+}
+
+/// The findings that leave the level alone.
+fn notices(members: &[Member]) -> Vec<Finding> {
+    let leader = leader(members).and_then(|leader| leader.info.as_ref());
+    let mut notices = Vec::new();
+    for member in members {
+        let Some(info) = &member.info else { continue };
+        let mut say = |subject, text: &str| notices.push(Finding::of_member(member, subject, Severity::Notice, text));
+        if let Some(id) = leader.and_then(|leader| other_ensemble(info, leader)) {
+            say(Subject::Data, &format!("has the data of another ensemble, {id}"));
+        }
+        for notice in &info.notices {
+            say(Subject::of_warning(notice), notice);
+        }
     }
-    text.extend(differing_settings(&members).iter().flat_map(|sentence| [" ", sentence]));
-    Verdict { level, text: outsiders.iter().map(note).collect::<String>() + &text }
+    for sentence in differing_settings(members) {
+        notices.push(Finding::of_ensemble(Subject::Other, Severity::Notice, sentence));
+    }
+    notices
 }
 
 fn infos(members: &[Member]) -> impl Iterator<Item = &MemberInfo> {
@@ -230,54 +281,62 @@ fn survives(leader: &MemberInfo, members: &[Member]) -> bool {
     tolerance(members, |member| member.voter, works) > Some(0)
 }
 
-fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<String> {
-    let name = member.name();
+fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<Finding> {
+    use Severity::{Failure, Warning};
+
     let Some(info) = &member.info else {
         let why = member.error.as_deref().unwrap_or("unknown");
-        return vec![match member.absence {
+        let (severity, text) = match member.absence {
             _ if leader.is_some_and(|leader| follows_unasked(member, leader)) => {
-                format!("{name} follows the leader, but cannot be asked from here ({why}).")
+                (Warning, format!("follows the leader, but cannot be asked from here ({why})"))
             }
-            Absence::NotAsked => format!("{name} cannot be asked from here ({why})."),
-            Absence::Down | Absence::Silent => format!("{name} does not answer ({why})."),
-        }];
+            Absence::NotAsked => (Warning, format!("cannot be asked from here ({why})")),
+            Absence::Down | Absence::Silent => (Failure, format!("does not answer ({why})")),
+        };
+        return vec![Finding::of_member(member, Subject::Service, severity, &text)];
     };
     let mut problems = Vec::new();
-    let mut say = |text: String| problems.push(format!("{name} {text}."));
+    let mut say = |subject, severity, text: &str| problems.push(Finding::of_member(member, subject, severity, text));
     if let Some(why) = &info.hangs {
-        say(format!("hangs: {why}"));
+        say(Subject::Service, Failure, &format!("hangs: {why}"));
     }
     match (info.role, &info.no_service) {
-        (Mode::Looking, Some(why)) => say(format!("does not serve clients: {}", why.trim_end_matches('.'))),
-        (Mode::Looking, None) => say("is looking for a leader or loading its data".to_owned()),
-        (Mode::ReadOnly, _) => say("has lost the quorum and is read-only".to_owned()),
+        (Mode::Looking, Some(why)) => {
+            say(Subject::Service, Failure, &format!("does not serve clients: {}", why.trim_end_matches('.')));
+        }
+        (Mode::Looking, None) => say(Subject::Service, Failure, "is looking for a leader or loading its data"),
+        (Mode::ReadOnly, _) => say(Subject::Service, Warning, "has lost the quorum and is read-only"),
         _ => {}
     }
     if let Some((followed, leader)) = info.leader.zip(leader.and_then(|leader| leader.id))
         && info.role == Mode::Follower
         && followed != leader
     {
-        say(format!("follows server {followed}, not server {leader}; if this lasts, there are two ensembles"));
+        let text = format!("follows server {followed}, not server {leader}; if this lasts, there are two ensembles");
+        say(Subject::Service, Warning, &text);
     }
     if info.draining {
-        say("is draining; `zkd member drain` says whether it may be stopped".to_owned());
+        say(Subject::Service, Warning, "is draining; `zkd member drain` says whether it may be stopped");
     }
-    info.warnings.iter().cloned().for_each(&mut say);
+    for warning in &info.warnings {
+        say(Subject::of_warning(warning), Warning, warning);
+    }
     if info.disk_full && !info.lacks_inodes {
-        say("has no space left on its disk".to_owned());
+        say(Subject::Disk, Failure, "has no space left on its disk");
     }
     if let Some(behind) = member.behind.filter(|behind| *behind > BEHIND_MAX && info.serves) {
-        say(format!("is {behind} transactions behind"));
+        say(Subject::Lag, Warning, &format!("is {behind} transactions behind"));
     }
     if let Some(ms) = info.flush_ms.filter(|ms| *ms > FLUSH_MS_MAX) {
-        say(format!("has a slow disk: a flush of the log takes {ms:.0} ms"));
+        say(Subject::Flush, Warning, &format!("has a slow disk: a flush of the log takes {ms:.0} ms"));
     }
     if let (Some(free), Some(total)) = (info.disk_free_bytes, info.disk_total_bytes)
         && !info.disk_full
         && free < DISK_FREE_MIN.1
         && free.saturating_mul(100) < total.saturating_mul(DISK_FREE_MIN.0)
     {
-        say(format!("has {} % of its disk space left", free.saturating_mul(100) / total.max(1)));
+        let percent = free.saturating_mul(100) / total.max(1);
+        say(Subject::Disk, Warning, &format!("has {percent} % of its disk space left"));
     }
     problems
 }
@@ -285,6 +344,10 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn judge(members: &[Member], is_complete: bool) -> Verdict {
+        assess(members, is_complete).verdict()
+    }
 
     fn member(id: i64, role: &str) -> Member {
         let mode = serde_json::from_value(role.into()).ok();
@@ -442,5 +505,21 @@ mod tests {
         let text = "Server 1 is 10001 transactions behind. Server 3 has a slow disk: a flush of the log takes 250 ms. \
                     Server 3 has 5 % of its disk space left. Writable, and the ensemble can tolerate one more failure.";
         assert_eq!(judge(&members, true), Verdict { level: Level::Degraded, text: text.to_owned() });
+        let findings = assess(&members, true).findings;
+        let subjects: Vec<_> = findings.iter().map(|finding| (finding.member, finding.subject)).collect();
+        assert_eq!(subjects, [(Some(1), Subject::Lag), (Some(3), Subject::Flush), (Some(3), Subject::Disk)]);
+    }
+
+    #[test]
+    fn the_findings_are_the_sentences_of_the_verdict() {
+        let known = [1, 2, 3].map(|id| KnownMember { id, ..KnownMember::default() });
+        let mut members = ensemble(["follower", "leader", "away"]);
+        members[0].info.as_mut().unwrap().notices.insert("has an expired certificate or CA".to_owned());
+        let Assessment { summary, findings } = assess_named(&members, &known);
+        let severities: Vec<_> = findings.iter().map(|finding| finding.severity).collect();
+        assert_eq!(severities, [Severity::Failure, Severity::Warning, Severity::Notice]);
+        let sentences: Vec<_> = findings.iter().map(|finding| finding.text.as_str()).collect();
+        assert_eq!(summary.text, sentences[..2].join(" "));
+        assert_eq!(judge_named(&members, &known).text, sentences.join(" "));
     }
 }

@@ -96,7 +96,12 @@ pub(in super::super) async fn ensemble(HttpCall { admin, visitor, .. }: HttpCall
     if visitor.check(Rights::ReadZnodes).is_err() {
         Arc::make_mut(&mut overview).hide_paths();
     }
-    respond(json!({ "verdict": overview.verdict, "members": overview.members, "age_ms": age.as_millis() as u64 }))
+    respond(json!({
+        "verdict": overview.verdict,
+        "assessment": overview.assessment(),
+        "members": overview.members,
+        "age_ms": age.as_millis() as u64,
+    }))
 }
 
 pub(in super::super) async fn history(HttpCall { admin, request, .. }: HttpCall<'_>) -> HttpResult {

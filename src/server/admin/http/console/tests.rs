@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ts_rs::{Config, TS, TypeVisitor};
 
 use crate::client::api::{self, sessions};
-use crate::client::overview::{Member, MemberInfo, Verdict};
+use crate::client::overview::{Assessment, Member, MemberInfo};
 use crate::server::admin::actions::trace::TraceLine;
 use crate::server::recent_events::RecentEvent;
 
@@ -24,7 +24,7 @@ impl TypeVisitor for Declarations {
 #[test]
 fn the_scripts_have_the_types_of_the_server() {
     let mut all = Declarations::default();
-    all.visit::<(super::Access, super::data::ShownZnode, Member, MemberInfo, Verdict, RecentEvent, TraceLine)>();
+    all.visit::<(super::Access, super::data::ShownZnode, Member, MemberInfo, Assessment, RecentEvent, TraceLine)>();
     all.visit::<(sessions::SessionList, sessions::SessionDetails, sessions::LockQueue)>();
     all.visit::<(api::Drained, api::Rebalanced, api::MembersChanged, api::AppList, api::access::AccessList)>();
     let comments = regex_lite::Regex::new(r"(?s)\n/\*\*.*?\*/\n").unwrap();

@@ -1,0 +1,119 @@
+//! The sentences of a verdict, each with what it is about. The console colours its tiles by them, and judges nothing itself.
+
+use serde::Serialize;
+
+use super::Member;
+use crate::metrics::Warning;
+
+/// One thing that needs an operator's attention.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct Finding {
+    /// The `myid` of the member that it concerns. `None` for the whole ensemble, which a standalone server is.
+    pub member: Option<i64>,
+    /// What it is about.
+    pub subject: Subject,
+    /// How serious it is.
+    pub severity: Severity,
+    /// The sentence, as `zkd status` prints it.
+    pub text: String,
+}
+
+impl Finding {
+    /// `predicate` continues the member's name.
+    pub(super) fn of_member(member: &Member, subject: Subject, severity: Severity, predicate: &str) -> Self {
+        Self { member: member.id, subject, severity, text: format!("{} {predicate}.", member.name()) }
+    }
+
+    pub(super) const fn of_ensemble(subject: Subject, severity: Severity, text: String) -> Self {
+        Self { member: None, subject, severity, text }
+    }
+}
+
+/// The figure that a finding is about.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub enum Subject {
+    /// Whether the ensemble is writable, and would stay so after a failure.
+    Quorum,
+    /// Whether a member serves clients.
+    Service,
+    /// The transactions that a member lacks.
+    Lag,
+    /// The time of a log flush.
+    Flush,
+    /// The free space or inodes of a disk.
+    Disk,
+    /// The znodes: their size, their quotas, and whether the members agree on them.
+    Data,
+    /// The memory of the watches.
+    Watches,
+    /// Anything that has no figure, such as a certificate or a setting.
+    Other,
+}
+
+impl Subject {
+    /// The subject of the [`Warning`] with this text. It goes by the text, because that is all that servers report.
+    pub(super) fn of_warning(text: &str) -> Self {
+        const STARTS: [(&str, Subject); 7] = [
+            ("is filling its disk", Subject::Disk),
+            ("has no room on its disk", Subject::Disk),
+            ("keeps fewer snapshots", Subject::Disk),
+            ("has no free inodes", Subject::Disk),
+            ("has only ", Subject::Disk),
+            ("has a tree ", Subject::Data),
+            ("has a damaged database", Subject::Data),
+        ];
+        // What follows a semicolon or a quotation mark can be the name of a znode.
+        let own_words = text.split([';', '"']).next().unwrap_or_default();
+        if Warning::is_about_clients(text) {
+            return if own_words.ends_with(" for watches") { Self::Watches } else { Self::Data };
+        }
+        let known = STARTS.into_iter().find(|(start, _)| text.starts_with(start));
+        known.map_or(Self::Other, |(_, subject)| subject)
+    }
+}
+
+/// How serious a finding is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub enum Severity {
+    /// It leaves the verdict's level alone.
+    Notice,
+    /// The member or the ensemble still does its work.
+    Warning,
+    /// It does not.
+    Failure,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_warning_is_about_the_figure_that_it_names() {
+        let text = || "/a for watches".to_owned();
+        let client = ([127, 0, 0, 1], 1).into();
+        for (warning, expected) in [
+            (Warning::DataNearLimit { percent: 90, max: 1, growing: Some((text(), 1)) }, Subject::Data),
+            (Warning::WatchesNearLimit { percent: 90, max: 1, client, paths: 1 }, Subject::Watches),
+            (Warning::FullQuota { name: "app".to_owned(), path: text() }, Subject::Data),
+            (Warning::ShortOfSequenceNumbers { parent: text() }, Subject::Data),
+            (Warning::Outvoted, Subject::Data),
+            (Warning::DigestDiffers, Subject::Data),
+            (Warning::Repairing { reason: text() }, Subject::Data),
+            (Warning::NeedsPurge, Subject::Disk),
+            (Warning::NoRoomForSnapshot, Subject::Disk),
+            (Warning::RetainsFewerSnapshots, Subject::Disk),
+            (Warning::ShortOfInodes { free: 0 }, Subject::Disk),
+            (Warning::ShortOfInodes { free: 7 }, Subject::Disk),
+            (Warning::KeepsOldCertificate, Subject::Other),
+        ] {
+            for may_name in [false, true] {
+                assert_eq!(Subject::of_warning(&warning.text(|_| may_name)), expected, "{warning:?}");
+            }
+        }
+    }
+}
