@@ -29,6 +29,8 @@ const AUDIT: &str = "audit";
 static FILTER: OnceLock<(reload::Handle<EnvFilter, Registry>, String)> = OnceLock::new();
 /// Only a server has a queue.
 static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
+/// Where the log goes, and in which format.
+static OUTPUT: OnceLock<LogOutput> = OnceLock::new();
 
 #[derive(Debug, Args)]
 pub(crate) struct LoggingArgs {
@@ -75,6 +77,7 @@ pub(crate) fn start(args: &LoggingArgs) {
     let (filter, handle) = reload::Layer::new(filter_for(&level));
     let _first_call = FILTER.set((handle, level));
     let output = LogOutput { format: args.log_format, is_terminal: io::stderr().is_terminal() };
+    let _first_call = OUTPUT.set(output);
     // If a line cannot be written, because the disk is full or the reader is gone, it is lost: an error could not be written
     // either.
     let lines = tracing_subscriber::fmt::layer().with_writer(output).with_ansi(false).log_internal_errors(false);
@@ -95,6 +98,18 @@ pub(super) fn queue_lines() -> io::Result<()> {
     let journal = is_journal().then(JournalLimit::of_own_unit).flatten();
     let _first_call = QUEUE.set(LogQueue::start(io::stderr(), journal)?);
     Ok(())
+}
+
+/// Whether a person reads the log as it is written.
+pub(super) fn is_text_on_terminal() -> bool {
+    OUTPUT.get().is_some_and(|output| output.is_terminal && output.format == LogFormat::Text)
+}
+
+/// Writes lines without times and levels between two log lines of a server. The caller has escaped the text.
+pub(super) fn write_paragraph(text: &str) {
+    if let Some(queue) = QUEUE.get() {
+        queue.push(text.as_bytes(), Importance::Info);
+    }
 }
 
 /// Waits a limited time until all lines are written. Returns false if audit entries may be left.

@@ -2,6 +2,7 @@
 
 pub mod admin;
 pub(crate) mod config_files;
+pub(crate) mod greeting;
 pub(crate) mod hidden_settings;
 mod journal_limit;
 mod log_queue;

@@ -8,10 +8,10 @@ use rustix::fs::Mode;
 use tokio::runtime::Runtime;
 
 use super::admin::user_name;
-use super::logging;
 use super::node::{Server, ServerError, ServerSettings, ServiceManager};
 use super::reload::{ConfigSource, ServerReloader, socket};
 use super::temporary::TemporaryServer;
+use super::{greeting, logging};
 use crate::config::Config;
 use crate::database::pipeline::audit_server;
 use crate::free_pages;
@@ -125,6 +125,7 @@ fn serve(
                 audit_server(&user_name(), "serverStart", "failure");
             }
         })?;
+    greeting::greet(settings, &server);
     runtime.spawn(free_pages::free_on_request());
     runtime.block_on(async {
         socket::listen(server.view().clone());

@@ -32,6 +32,7 @@ mod export;
 mod export_counters;
 mod export_from_keeper;
 mod file_descriptors;
+mod greeting;
 mod init_ensembles;
 mod init_files;
 mod keytabs;

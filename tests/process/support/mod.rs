@@ -9,6 +9,7 @@ mod ensemble;
 pub(crate) mod hosts;
 mod server;
 pub(crate) mod site;
+mod terminal;
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -19,6 +20,7 @@ pub(crate) use client::{Client, EPHEMERAL, PERSISTENT, path_body};
 pub(crate) use command::{binary, command, succeed, zkd};
 pub(crate) use ensemble::Ensemble;
 pub(crate) use server::{Server, unused_address};
+pub(crate) use terminal::on_terminal;
 
 /// The longest wait for a condition: far more than needed, because the machine may be busy.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);

@@ -139,7 +139,8 @@ impl Server {
         self.launch_with(shell);
     }
 
-    fn launch_with(&mut self, mut command: Command) {
+    /// The same with this command, to which the configuration file is added.
+    pub(crate) fn launch_with(&mut self, mut command: Command) {
         assert!(self.process.is_none(), "the server is still running");
         self.earlier_log_bytes = self.log().len();
         if let Some(host) = self.host {
