@@ -47,7 +47,7 @@ pub(crate) fn run_as_called() -> Option<ExitCode> {
             // The user's flags come later, and take precedence.
             let mut flags = Vec::from_iter(container::client_login());
             flags.extend(client_flags(&called, &mut args));
-            shell::run_with_flags(&args, flags)
+            shell::run_as_script(&args, flags)
         }
         TXN_LOG => txn_log_toolkit(&args),
         SNAPSHOT => snapshot_formatter(&args),

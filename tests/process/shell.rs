@@ -1,11 +1,13 @@
-//! `zkd cli` as programs use it: over pipes. `tests/system/tools/zkcli_shell.py` compares all its commands with Apache's shell.
+//! `zkd cli` as programs use it, over pipes, and with one command on a terminal.
+//! `tests/system/tools/zkcli_shell.py` compares all its commands with Apache's shell.
 
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::symlink;
 use std::process::Stdio;
 
 use zkd::wire::ids::Sid;
 
-use crate::support::{Ensemble, command, eventually, zkd};
+use crate::support::{Ensemble, Server, binary, command, eventually, on_terminal, succeed, zkd};
 
 #[test]
 fn with_r_it_reads_from_a_server_without_a_quorum() {
@@ -43,4 +45,34 @@ fn with_r_it_reads_from_a_server_without_a_quorum() {
     shell.stdin.take().expect("a pipe").write_all(b"create /a written\nget /a\nquit\n").expect("the shell reads");
     wait_for("written");
     assert!(shell.wait().expect("a child").success());
+}
+
+#[test]
+fn only_one_command_of_zkd_cli_on_a_terminal_omits_the_connection() {
+    let mut server = Server::standalone("");
+    server.connect().create("/a", "value").expect("created");
+    let address = server.client_address().to_string();
+    let event = "WatchedEvent state:SyncConnected type:None path:null zxid: -1";
+    let apaches = format!("Connecting to {address}\n\nWATCHER::\n\n{event}\n");
+    let is_apaches = |text: &str| text.replacen("value\n", "", 1) == apaches && text.contains("value\n");
+    let shell = format!("\"$ZKD\" cli -server {address}");
+
+    assert_eq!(on_terminal(&format!("{shell} get /a")), "value\n");
+    assert_eq!(on_terminal(&format!("{shell} get /b")), "Node does not exist: /b\n");
+
+    let piped = succeed(&["cli", "-server", &address, "get", "/a"]);
+    assert!(is_apaches(&piped), "{piped}");
+    let piped_on_terminal = on_terminal(&format!("{shell} get /a | cat"));
+    assert!(is_apaches(&piped_on_terminal), "{piped_on_terminal}");
+    let script = server.config_file().with_file_name("zkCli.sh");
+    symlink(binary(), &script).expect("a link");
+    let of_script = on_terminal(&format!("{} -server {address} get /a", script.display()));
+    assert!(is_apaches(&of_script), "{of_script}");
+
+    let watched = on_terminal(&format!("printf 'get -w /a\\nset /a new\\n' | {shell}"));
+    assert!(watched.contains(event) && watched.contains("type:NodeDataChanged path:/a"), "{watched}");
+
+    server.stop();
+    let failed = on_terminal(&format!("{shell} get /a"));
+    assert!(failed.contains("ConnectionLoss") && failed.contains(&format!("cannot connect to {address}")), "{failed}");
 }

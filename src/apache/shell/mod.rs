@@ -1,8 +1,8 @@
 //! `zkd cli`, also under the name zkCli.sh: does what Apache's command line client does (TO-10 to TO-25).
 //!
 //! It runs one command from its arguments, or one per line of standard input. Programs parse the output, so the text, the choice
-//! between standard output and standard error, and the exit status match Apache's. There is one difference: a malformed number
-//! fails only the command, not the whole shell.
+//! between standard output and standard error, and the exit status match Apache's. There are two differences: a malformed number
+//! fails only the command, not the whole shell; and on a terminal, `zkd cli COMMAND` does not report that it connects.
 
 #![allow(rustdoc::broken_intra_doc_links, reason = "the help text has brackets")]
 
@@ -33,7 +33,7 @@ use editor::{CommandEditor, UserInput};
 use print::{EventPrinter, print_line};
 use settings::ShellOptions;
 
-use crate::client::{Client, SessionState};
+use crate::client::{Client, EventKind, KeeperState, SessionState, WatchedEvent};
 use crate::terminal::{print_error_line, print_text};
 use crate::tools::client_args::flags_of_environment;
 
@@ -54,10 +54,27 @@ struct Shell {
     host: String,
     client: Option<Arc<Client>>,
     events: EventPrinter,
+    style: OutputStyle,
     history: BTreeMap<usize, String>,
     count: usize,
     /// The exit code of the last command.
     exit_code: u8,
+}
+
+/// What the shell says about its connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OutputStyle {
+    /// All that Apache's shell says.
+    Apache,
+    /// Only what is unexpected. This is for a person who has given one command, and looks for its result.
+    Brief,
+}
+
+impl OutputStyle {
+    fn shows(self, event: &WatchedEvent) -> bool {
+        let is_success = matches!(event.state, KeeperState::SyncConnected | KeeperState::SaslAuthenticated);
+        self == Self::Apache || event.kind != EventKind::None || !is_success
+    }
 }
 
 /// Whether the shell continues after a command.
@@ -75,11 +92,17 @@ const HISTORY: usize = 10;
 /// Runs `zkd cli`.
 pub(crate) fn run(words: &[OsString]) -> ExitCode {
     let words: Vec<_> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    run_with_flags(&words, flags_of_environment())
+    let style = if io::stdout().is_terminal() { OutputStyle::Brief } else { OutputStyle::Apache };
+    run_shell(&words, flags_of_environment(), style)
 }
 
-/// Runs the command in `words`, or else those on standard input. `flags` are the system properties from zkCli.sh's JVM flags.
-pub(crate) fn run_with_flags(words: &[String], flags: Vec<(String, String)>) -> ExitCode {
+/// Runs zkCli.sh. `flags` are the system properties from its JVM flags.
+pub(crate) fn run_as_script(words: &[String], flags: Vec<(String, String)>) -> ExitCode {
+    run_shell(words, flags, OutputStyle::Apache)
+}
+
+/// Runs the command in `words` in this style, or else those on standard input.
+fn run_shell(words: &[String], flags: Vec<(String, String)>, command_style: OutputStyle) -> ExitCode {
     let (settings, command) = match settings::parse(words, flags) {
         Ok(parsed) => parsed,
         Err(error) => return refuse(&error),
@@ -88,7 +111,9 @@ pub(crate) fn run_with_flags(words: &[String], flags: Vec<(String, String)>) -> 
         print_error_line(commands::usage());
         return ExitCode::SUCCESS;
     }
-    if !settings.quiet {
+    // Programs drive the interactive shell through a terminal too, and wait for the event of its connection.
+    let style = if command.is_empty() { OutputStyle::Apache } else { command_style };
+    if !settings.quiet && style == OutputStyle::Apache {
         print_line(format!("Connecting to {}", settings.server));
     }
     let events = match EventPrinter::start() {
@@ -101,6 +126,7 @@ pub(crate) fn run_with_flags(words: &[String], flags: Vec<(String, String)>) -> 
         settings,
         client: None,
         events,
+        style,
         history: BTreeMap::new(),
         count: 0,
         exit_code: 0,
@@ -141,7 +167,12 @@ impl Shell {
         self.client = None;
         host.clone_into(&mut self.host);
         let events = self.events.clone();
-        let client = Client::start(self.settings.options(host)?, move |event| events.print(&event));
+        let style = self.style;
+        let client = Client::start(self.settings.options(host)?, move |event| {
+            if style.shows(&event) {
+                events.print(&event);
+            }
+        });
         let client = self.client.insert(Arc::new(client.map_err(|error| no_thread(&error))?));
         if self.settings.wait && !client.wait_until_connected() {
             self.explain_failure();
@@ -152,10 +183,11 @@ impl Shell {
         Ok(())
     }
 
-    /// Prints the reason if the TLS or SASL settings prevent a connection.
+    /// Prints the reason if the TLS or SASL settings prevent a connection. In the brief style it prints any reason, because
+    /// nothing else names the server.
     fn explain_failure(&self) {
         let failure = self.client.as_ref().and_then(|client| client.connection_failure());
-        if let Some(failure) = failure.filter(|failure| failure.is_lasting) {
+        if let Some(failure) = failure.filter(|failure| failure.is_lasting || self.style == OutputStyle::Brief) {
             print_error_line(format!("zkd: cannot connect to {}", failure.text));
         }
     }
@@ -313,6 +345,23 @@ impl Shell {
     fn print_history(&self) {
         for (number, text) in self.history.range(self.count.saturating_sub(HISTORY)..) {
             print_line(format!("{number} - {text}"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::ids::Zxid;
+
+    #[test]
+    fn the_brief_style_hides_only_that_the_session_has_begun() {
+        let shows = |kind, state| OutputStyle::Brief.shows(&WatchedEvent { kind, state, path: None, zxid: Zxid::ZERO });
+        assert!(!shows(EventKind::None, KeeperState::SyncConnected));
+        assert!(!shows(EventKind::None, KeeperState::SaslAuthenticated));
+        assert!(shows(EventKind::NodeDataChanged, KeeperState::SyncConnected));
+        for state in [KeeperState::ConnectedReadOnly, KeeperState::Disconnected, KeeperState::AuthFailed] {
+            assert!(shows(EventKind::None, state), "{state}");
         }
     }
 }
