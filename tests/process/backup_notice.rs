@@ -78,6 +78,26 @@ fn a_server_remembers_its_last_backup_and_status_shows_it() {
 }
 
 #[test]
+fn status_says_that_a_continuous_backup_is_overdue_until_another_is_reported() {
+    let mut server = Server::standalone(ADMIN_SERVER);
+    let is_overdue = |server: &Server| status_output(&[&server.client_address().to_string()]).contains("is overdue");
+    for (query, expected) in [
+        ("zxid=0x1&age_ms=86400000", false),
+        ("zxid=0x2&age_ms=600000&max_age_ms=3600000", false),
+        ("zxid=0x3&age_ms=600000&max_age_ms=123000", true),
+    ] {
+        let answer = ask_admin(admin_address(&server), "POST", &format!("backup_completed?{query}"), "", b"");
+        assert_eq!((answer.status, is_overdue(&server)), (200, expected), "{query}");
+    }
+    server.kill();
+    server.start();
+    assert!(is_overdue(&server), "the restart has hidden it");
+    let location = tempfile::tempdir().expect("a directory");
+    back_up(&server, location.path(), &[]);
+    assert!(!is_overdue(&server));
+}
+
+#[test]
 fn recover_uses_a_backup_that_is_newer_than_the_survivor() {
     let mut ensemble = Ensemble::start(3, &format!("{ADMIN_SERVER}admin.rateLimiterIntervalInMS=0\n"));
     let leader = ensemble.leader();

@@ -49,6 +49,8 @@ pub enum Subject {
     Data,
     /// The memory of the watches.
     Watches,
+    /// The age of the last backup.
+    Backup,
     /// Anything that has no figure, such as a certificate or a setting.
     Other,
 }

@@ -124,8 +124,7 @@ impl Overview {
     /// The most recent backup that any member knows of.
     #[must_use]
     pub fn last_backup(&self) -> Option<&LastBackup> {
-        let known = self.members.iter().filter_map(|member| member.info.as_ref()?.backup.as_ref());
-        known.min_by_key(|backup| backup.age_seconds)
+        verdict::last_backup(&self.members)
     }
 }
 
@@ -330,6 +329,9 @@ pub struct LastBackup {
     pub age_seconds: u64,
     /// Its last transaction, in hexadecimal as in logs.
     pub zxid: String,
+    /// Whether it is a continuous backup that should have reported again by now.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_overdue: bool,
 }
 
 /// What one member knows of another.

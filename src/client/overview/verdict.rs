@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::enforcement::silent_gaps;
 use super::findings::{Finding, Severity, Subject};
-use super::{Absence, KnownMember, Member, MemberInfo, differing_settings};
+use super::{Absence, KnownMember, LastBackup, Member, MemberInfo, differing_settings};
 use crate::config::{ServerRole, ServerSpec};
 use crate::operations::health::failures_tolerated;
 use crate::replication::peer::Mode;
@@ -180,7 +180,16 @@ fn notices(members: &[Member]) -> Vec<Finding> {
     for sentence in differing_settings(members) {
         notices.push(Finding::of_ensemble(Subject::Other, Severity::Notice, sentence));
     }
+    if last_backup(members).is_some_and(|backup| backup.is_overdue) {
+        let text = "The continuous backup is overdue: check that `zkd backup` is running, and read its log.";
+        notices.push(Finding::of_ensemble(Subject::Backup, Severity::Notice, text.to_owned()));
+    }
     notices
+}
+
+/// The most recent one applies, because a member that was down has missed reports.
+pub(super) fn last_backup(members: &[Member]) -> Option<&LastBackup> {
+    infos(members).filter_map(|info| info.backup.as_ref()).min_by_key(|backup| backup.age_seconds)
 }
 
 fn infos(members: &[Member]) -> impl Iterator<Item = &MemberInfo> {
@@ -508,6 +517,17 @@ mod tests {
         let findings = assess(&members, true).findings;
         let subjects: Vec<_> = findings.iter().map(|finding| (finding.member, finding.subject)).collect();
         assert_eq!(subjects, [(Some(1), Subject::Lag), (Some(3), Subject::Flush), (Some(3), Subject::Disk)]);
+    }
+
+    #[test]
+    fn a_backup_is_overdue_only_if_no_member_knows_a_later_one() {
+        let mut members = ensemble(["follower", "leader", "follower"]);
+        let backup = |age_seconds, is_overdue| Some(LastBackup { age_seconds, is_overdue, ..LastBackup::default() });
+        members[0].info.as_mut().unwrap().backup = backup(600, true);
+        let Verdict { level, text } = judge_named(&members, &[]);
+        assert_eq!((level, text.contains("backup is overdue")), (Level::Healthy, true), "{text}");
+        members[1].info.as_mut().unwrap().backup = backup(5, false);
+        assert_eq!(judge_named(&members, &[]).text, "Healthy: all members are up.");
     }
 
     #[test]

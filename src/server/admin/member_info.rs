@@ -50,10 +50,11 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     let recent = view.history.last_minute();
     let space = disk_space(&view.info.log_dir);
     let Now { instant: now, wall } = view.clock.now();
-    let backup = view
-        .backup
-        .end(wall)
-        .map(|end| LastBackup { age_seconds: wall.since(end.time()).as_secs(), zxid: end.zxid.to_string() });
+    let backup = view.backup.end(wall).map(|end| LastBackup {
+        age_seconds: wall.since(end.time()).as_secs(),
+        zxid: end.zxid.to_string(),
+        is_overdue: end.is_overdue(wall),
+    });
     let is_member = |sid| role_status.membership.as_ref().is_some_and(|members| members.server(sid).is_some());
     let mut notices: Vec<_> = view.certificates.iter().flat_map(|tls| tls.notices(wall.unix_seconds())).collect();
     notices.extend(view.metrics.files.notice());

@@ -132,7 +132,7 @@ fn copy(args: &BackupArgs) -> anyhow::Result<ExitCode> {
         remote.connector.login = Some(Credentials::parse(text.trim()).with_context(expected)?);
     }
     let json = remote.json;
-    let notifier = BackupNotifier::start(remote.connector.clone())?;
+    let notifier = BackupNotifier::start(remote.connector.clone(), args.continuous.then_some(args.log_every))?;
     let mut servers = Servers::new(remote, interrupt);
     servers.discover()?;
     if args.continuous {

@@ -21,8 +21,18 @@ use crate::wire::ids::Zxid;
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 /// How long a member may take to accept a report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a member that has refused the login is left out. Each refusal is a warning in its log.
+/// How long a member is not sent again what it has refused. Each refusal is a line in its log.
 const REFUSAL_HOLDS: Duration = Duration::from_secs(3600);
+/// A continuous backup is overdue if it is this much older than `--log-every`. That allows for an election or a restart.
+const OVERDUE_AFTER: Duration = Duration::from_secs(120);
+
+/// What a member has refused.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Refused {
+    Login,
+    /// Releases up to 0.4.0 do not know the parameter `max_age_ms`.
+    MaxAge,
+}
 
 struct BackupNotice {
     members: Vec<AdminUrl>,
@@ -34,9 +44,12 @@ struct BackupNotice {
 pub(super) struct BackupNotifier(Option<(Sender<BackupNotice>, JoinHandle<()>)>);
 
 impl BackupNotifier {
-    pub(super) fn start(connector: Connector) -> io::Result<Self> {
+    /// Only a continuous backup has a `log_every`.
+    pub(super) fn start(connector: Connector, log_every: Option<Duration>) -> io::Result<Self> {
+        let max_age = log_every.map(|every| every.saturating_add(OVERDUE_AFTER));
+        let max_age_ms = max_age.and_then(|age| age.as_millis().try_into().ok());
         let ((sender, notices), runtime) = (channel(), runtime()?);
-        let work = move || report_all(&runtime, &connector, &notices);
+        let work = move || report_all(&runtime, &connector, &notices, max_age_ms);
         let thread = thread::Builder::new().name("notifier".to_owned()).spawn(work)?;
         Ok(Self(Some((sender, thread))))
     }
@@ -58,28 +71,58 @@ impl Drop for BackupNotifier {
     }
 }
 
-fn report_all(runtime: &Runtime, connector: &Connector, notices: &Receiver<BackupNotice>) {
-    let mut refusals: Vec<(AdminUrl, Instant)> = Vec::new();
+fn report_all(runtime: &Runtime, connector: &Connector, notices: &Receiver<BackupNotice>, max_age_ms: Option<u64>) {
+    let mut refusals: Vec<(AdminUrl, Refused, Instant)> = Vec::new();
     let mut due = Instant::now();
     while let Ok(mut notice) = notices.recv() {
         while let Ok(newer) = notices.recv_timeout(due.saturating_duration_since(Instant::now())) {
             notice = newer;
         }
-        refusals.retain(|(_, since)| since.elapsed() < REFUSAL_HOLDS);
-        notice.members.retain(|url| refusals.iter().all(|(refusing, _)| refusing != url));
-        let refused = runtime.block_on(join_all(notice.members.iter().map(|url| is_refused(connector, url, &notice))));
-        let refusing = notice.members.into_iter().zip(refused).filter(|(_, refused)| *refused);
-        refusals.extend(refusing.map(|(url, _)| (url, Instant::now())));
+        refusals.retain(|(_, _, since)| since.elapsed() < REFUSAL_HOLDS);
+        let has_refused =
+            |url: &AdminUrl, what| refusals.iter().any(|(member, refused, _)| member == url && *refused == what);
+        notice.members.retain(|url| !has_refused(url, Refused::Login));
+        let reports = notice.members.iter().map(|url| {
+            let max_age_ms = if has_refused(url, Refused::MaxAge) { None } else { max_age_ms };
+            report_to(connector, url, &notice, max_age_ms)
+        });
+        let outcomes = runtime.block_on(join_all(reports));
+        for (url, refused) in notice.members.into_iter().zip(outcomes) {
+            refusals.extend(refused.map(|refused| (url, refused, Instant::now())));
+        }
         due = Instant::now() + REPORT_EVERY;
     }
 }
 
-/// Reports to one member, and returns whether it has refused the login.
-async fn is_refused(connector: &Connector, url: &AdminUrl, notice: &BackupNotice) -> bool {
+/// Reports to one member, and returns what it has refused.
+async fn report_to(
+    connector: &Connector,
+    url: &AdminUrl,
+    notice: &BackupNotice,
+    max_age_ms: Option<u64>,
+) -> Option<Refused> {
+    match send(connector, url, notice, max_age_ms).await? {
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Some(Refused::Login),
+        StatusCode::BAD_REQUEST if max_age_ms.is_some() => {
+            send(connector, url, notice, None).await;
+            Some(Refused::MaxAge)
+        }
+        _ => None,
+    }
+}
+
+/// Returns the status of a refusal.
+async fn send(
+    connector: &Connector,
+    url: &AdminUrl,
+    notice: &BackupNotice,
+    max_age_ms: Option<u64>,
+) -> Option<StatusCode> {
     let age_ms = Timestamp::now().duration_since(notice.complete_until).as_millis().try_into().unwrap_or(0);
-    let parameters = ReportBackup { zxid: notice.zxid, age_ms }.parameters();
+    let parameters = ReportBackup { zxid: notice.zxid, age_ms, max_age_ms }.parameters();
     let sent = timeout(REPORT_TIMEOUT, connector.act((url, None), ReportBackup::NAME, &parameters, drop)).await;
-    let Ok(Err(error)) = sent else { return false };
+    let Ok(Err(error)) = sent else { return None };
     tracing::debug!(member = %url, %error, "cannot report the backup to a member");
-    matches!(error, AdminError::Refused { status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, .. })
+    let AdminError::Refused { status, .. } = error else { return None };
+    Some(status)
 }

@@ -319,7 +319,7 @@ fn backup_advice(newest: &Survivor, used: Option<&LatestBackup>, survivors: &[Su
     let reported = survivors.iter().filter_map(|survivor| survivor.reported).max_by_key(|end| end.zxid);
     let is_further = |end: &BackupEnd| used.map_or_else(|| newest.lacks(end.zxid), |used| end.zxid > used.last_zxid());
     match reported.filter(is_further) {
-        Some(BackupEnd { time_ms, zxid }) => format!(
+        Some(BackupEnd { time_ms, zxid, .. }) => format!(
             "zkd backup has reported a backup up to transaction {zxid} ({}), which is newer: to use it, specify its location \
              with --backup\n",
             zoned_time(time_ms)

@@ -50,7 +50,7 @@ impl BackupRecord {
 /// The caller gives an age and not a time, so the clocks of the two hosts need not agree.
 pub(in super::super) async fn run(
     call: &ActionCall,
-    ReportBackup { zxid, age_ms }: ReportBackup,
+    ReportBackup { zxid, age_ms, max_age_ms }: ReportBackup,
 ) -> ApiResult<Acknowledged> {
     let (record, wall) = (Arc::clone(&call.view.backup), call.view.clock.now().wall);
     let time = wall - Millis(age_ms);
@@ -62,7 +62,7 @@ pub(in super::super) async fn run(
     if record.end(wall).is_some_and(is_later) {
         return Ok(Acknowledged { message: "A more recent backup is already known.".to_owned() });
     }
-    *record.end.lock() = Some(BackupEnd { time_ms: time.unix_millis(), zxid });
+    *record.end.lock() = Some(BackupEnd { time_ms: time.unix_millis(), zxid, max_age: max_age_ms.map(Millis) });
     let dir = call.view.info.snapshot_dir.clone();
     let saved = ADMIN_WORK.run(move || record.save(&dir)).await.flatten();
     saved.map_err(|error| {

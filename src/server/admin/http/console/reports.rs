@@ -99,6 +99,7 @@ pub(in super::super) async fn ensemble(HttpCall { admin, visitor, .. }: HttpCall
     respond(json!({
         "verdict": overview.verdict,
         "assessment": overview.assessment(),
+        "backup": overview.last_backup(),
         "members": overview.members,
         "age_ms": age.as_millis() as u64,
     }))
