@@ -108,9 +108,9 @@ export function facts(pairs) {
   return element("dl", {}, ...known.flatMap(([name, value]) => [element("dt", {}, name), element("dd", {}, value)]));
 }
 
-/** @param {string} name @param {string} value An empty one is not known. @param {Child} [note] */
-export const tile = (name, value, note) =>
-  element("div", { class: "tile" }, element("span", {}, name), element("strong", {}, value || "–"), element("small", {}, note));
+/** @param {string} name @param {Child} value An empty one is not known. @param {Child} [note] @param {string} [tone] */
+export const tile = (name, value, note, tone) =>
+  element("div", { class: tone ? `tile ${tone}` : "tile" }, element("span", {}, name), element("strong", {}, value || "–"), element("small", {}, note));
 
 /** @param {string} title @param {...Child} beside */
 export const heading = (title, ...beside) => element("div", { class: "heading" }, element("h2", {}, title), ...beside);

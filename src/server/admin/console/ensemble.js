@@ -5,7 +5,7 @@ import { element, heading, render, table, tile } from "./dom.js";
 import { isNotable, timeline } from "./events.js";
 import { greyIfStale } from "./feed.js";
 import { history, pastOf } from "./history.js";
-import { memberLink, members, overview, stateBadge, verdict } from "./overview.js";
+import { findingNotice, findings, memberLink, members, overview, stateBadge, toneOf, verdict } from "./overview.js";
 import { topLists } from "./top.js";
 import { bytes, counted, duration, milliseconds, number, rate, sentence } from "./words.js";
 
@@ -21,6 +21,15 @@ export const current = (member, figure) => (member.error ? null : pastOf(member.
  */
 export const latency = (member) => (pastOf(member.id)?.error ? member.latency_ms : current(member, "latency_ms"));
 
+/**
+ * A member's figure, highlighted while there is a warning about it.
+ * @param {string} text @param {import("./types").Subject} subject @param {Member} member
+ */
+export function marked(text, subject, member) {
+  const tone = toneOf([subject], member);
+  return text && tone ? element("span", { class: `badge ${tone}` }, text) : text;
+}
+
 /** @type {import("./dom.js").Column<Member>[]} */
 const COLUMNS = [
   ["Member", (member) => element("span", {}, memberLink(member.id), element("small", {}, member.address))],
@@ -28,8 +37,8 @@ const COLUMNS = [
   ["Requests/s", (member) => rate(current(member, "requests")), "figure"],
   ["Latency", (member) => milliseconds(latency(member)), "figure"],
   ["Clients", (member) => number(member.clients), "figure"],
-  ["Lag", (member) => (member.behind == null || !member.serves ? "" : counted(member.behind, "txn")), "figure"],
-  ["Disk free", (member) => bytes(member.disk_free_bytes), "figure"],
+  ["Lag", (member) => (member.behind == null || !member.serves ? "" : marked(counted(member.behind, "txn"), "lag", member)), "figure"],
+  ["Disk free", (member) => marked(bytes(member.disk_free_bytes), "disk", member), "figure"],
   ["Uptime", (member) => duration(member.uptime_seconds || null), "figure"],
   ["Version", (member) => member.version, "whole"],
 ];
@@ -41,7 +50,10 @@ export function ensemblePage(visit) {
   const lists = topLists(visit);
   function draw() {
     const { title, tone, text } = verdict();
-    render(banner, element("div", { class: `verdict ${tone}`, role: "status" }, element("strong", {}, title), element("span", {}, text && sentence(text))));
+    const summary = element("div", { class: `verdict ${tone}`, role: "status" }, element("strong", {}, title), element("span", {}, text && sentence(text)));
+    // Notices leave an ensemble healthy, and would be overlooked in its green box.
+    const notices = overview.isStale ? [] : findings().filter((finding) => finding.severity === "notice");
+    render(banner, summary, ...notices.map(findingNotice));
     render(totals, element("div", { class: "tiles" }, ...tiles()));
     const id = members().find((member) => member.role === "leader")?.ensemble_id;
     render(list, heading(id ? `Members of ensemble ${id}` : "Members", element("div", { class: "buttons" }, ...ensembleActions(visit))),
@@ -58,30 +70,31 @@ export function ensemblePage(visit) {
 
 function tiles() {
   const all = members();
-  /** @param {string} name @param {(member: Member) => number | null | undefined} value @param {typeof number} words */
-  function sum(name, value, words) {
+  /** @param {string} name @param {(member: Member) => number | null | undefined} value @param {typeof number} words @param {string} [tone] */
+  function sum(name, value, words, tone) {
     const known = all.map(value).filter((one) => one != null);
     const note = known.length > 0 && known.length < all.length && `on ${known.length} of ${all.length} members`;
-    return tile(name, known.length ? words(known.reduce((total, one) => total + one)) : "", note);
+    return tile(name, known.length ? words(known.reduce((total, one) => total + one)) : "", note, tone);
   }
   // All members have the same data. The one that lags least knows them best.
   const serving = all.filter((member) => member.serves);
   const [best] = serving.filter((member) => current(member, "znodes") != null).sort((one, other) => (one.behind ?? 0) - (other.behind ?? 0));
   const silent = all.filter((member) => member.error).length;
   return [
-    tile("Members serving", all.length ? `${serving.length} of ${all.length}` : "", silent > 0 && `${silent} not answering`),
+    tile("Members serving", all.length ? `${serving.length} of ${all.length}` : "", silent > 0 && `${silent} not answering`,
+      toneOf(["quorum", "service"])),
     sum("Requests/s", (member) => current(member, "requests"), rate),
     sum("Clients", (member) => member.clients, number),
-    sum("Watches", (member) => current(member, "watches"), number),
+    sum("Watches", (member) => current(member, "watches"), number, toneOf(["watches"])),
     tile("Sessions", number(best && current(best, "sessions"))),
-    tile("Znodes", number(best && current(best, "znodes")), bytes(best && current(best, "data_bytes"))),
-    backupTile(all),
+    tile("Znodes", number(best && current(best, "znodes")), bytes(best && current(best, "data_bytes")), toneOf(["data"])),
+    backupTile(),
   ];
 }
 
-/** @param {Member[]} all */
-function backupTile(all) {
-  const [last] = all.flatMap((member) => member.backup ?? []).sort((one, other) => one.age_seconds - other.age_seconds);
-  if (!last) return tile("Last backup", "", all.length > 0 && "none reported");
-  return tile("Last backup", `${duration(last.age_seconds)} ago`, `up to ${last.zxid}`);
+function backupTile() {
+  const last = overview.value?.backup;
+  if (!last) return tile("Last backup", "", overview.value && "none reported");
+  const age = element("span", {}, duration(last.age_seconds), element("span", { class: "unit" }, " ago"));
+  return tile("Last backup", age, last.is_overdue ? "overdue" : `up to ${last.zxid}`, toneOf(["backup"]));
 }

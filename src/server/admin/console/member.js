@@ -2,12 +2,12 @@
 import { memberActions } from "./actions.js";
 import { charts } from "./chart.js";
 import { element, facts, heading, notice, quiet, render, tile } from "./dom.js";
-import { current, latency } from "./ensemble.js";
+import { current, latency, marked } from "./ensemble.js";
 import { timeline } from "./events.js";
 import { greyIfStale } from "./feed.js";
 import { history, pastOf } from "./history.js";
 import { pageAddress } from "./links.js";
-import { memberLink, members, nameOf, overview, stateBadge } from "./overview.js";
+import { findingNotice, findings, memberLink, members, nameOf, overview, stateBadge, toneOf } from "./overview.js";
 import { topLists } from "./top.js";
 import { bytes, counted, duration, milliseconds, number, percent, rate, sentence } from "./words.js";
 
@@ -45,16 +45,16 @@ function describe(member, visit) {
     element("div", { class: "tiles" },
       tile("Requests/s", rate(current(member, "requests"))),
       tile("Latency", milliseconds(latency(member))),
-      tile("Log flush", milliseconds(current(member, "flush_ms"))),
+      tile("Log flush", milliseconds(current(member, "flush_ms")), null, toneOf(["flush"], member)),
       tile("Event loop busy", percent(current(member, "event_loop_percent"))),
       tile("Clients", number(member.clients), sessions),
       tile("Outstanding", number(member.outstanding)),
-      tile("Disk free", bytes(free), total != null && `of ${bytes(total)}`)),
+      tile("Disk free", bytes(free), total != null && `of ${bytes(total)}`, toneOf(["disk"], member))),
     element("div", { class: "card inline" }, facts([
       ["Votes", id != null && (member.voter ? "yes" : "no")],
       ["Follows", leader != null && leader !== id && memberLink(leader)],
       ["Last zxid", member.zxid && element("span", { class: "code" }, member.zxid)],
-      ["Lag", id != null && member.serves && behind != null && counted(behind, "txn")],
+      ["Lag", id != null && member.serves && behind != null && marked(counted(behind, "txn"), "lag", member)],
       ["Uptime", duration(member.uptime_seconds || null)],
       ["Version", member.version],
     ])),
@@ -62,16 +62,14 @@ function describe(member, visit) {
 }
 
 /** @param {Member} member */
-function problems({ id, error, hangs, serves, no_service, disk_full, lacks_inodes, draining, warnings = [] }) {
-  const name = nameOf(id);
-  if (error) return [notice("error", `${name} does not answer (${error}). It may be down, or only cut off from the server of this console.`)];
-  const noHistory = pastOf(id)?.error;
+function problems(member) {
+  const name = nameOf(member.id);
+  const warnings = findings(member).map(findingNotice);
+  if (member.error) return [...warnings, quiet("It may be down, or only cut off from the server of this console.")];
+  const noHistory = pastOf(member.id)?.error;
   return [
-    hangs && notice("error", `${name} hangs: ${hangs}.`),
-    !serves && notice("error", `${name} does not serve clients${no_service ? `: ${no_service}` : ""}.`),
-    disk_full && notice("error", `${name} has no ${lacks_inodes ? "inodes" : "space"} left on its disk.`),
-    draining && notice("warn", `${name} is draining: it sends clients to the other members, and /readyz fails.`),
-    ...warnings.map((warning) => notice("warn", `${name} ${warning}.`)),
+    ...warnings,
+    member.draining && quiet("A draining member sends its clients to the other members, and its /readyz fails."),
     noHistory && notice("info", `Charts and events of ${name} are missing. ${sentence(noHistory)}`),
   ];
 }

@@ -1,13 +1,15 @@
 // The state of the members, which every page shows or needs.
 import { read } from "./api.js";
-import { element } from "./dom.js";
+import { element, notice } from "./dom.js";
 import { Feed } from "./feed.js";
 import { memberAddress } from "./links.js";
 
 /**
  * A member that does not answer has `error`, and only the first three fields.
  * @typedef {import("./types").Member & Partial<import("./types").MemberInfo>} Member
- * @typedef {{ verdict: import("./types").Verdict, members: Member[] }} Overview
+ * @typedef {import("./types").Finding} Finding
+ * @typedef {import("./types").Subject} Subject
+ * @typedef {{ assessment: import("./types").Assessment, backup: import("./types").LastBackup | null, members: Member[] }} Overview
  */
 
 /** @type {Record<string, [title: string, tone: string]>} */
@@ -33,10 +35,38 @@ export function verdict() {
     const text = overview.error ? "The server of this console does not answer. The other members may be working." : "Waiting for current data.";
     return { title: overview.value || overview.error ? "Cannot tell" : "Loading …", tone: "unknown", text };
   }
-  const { level, text } = overview.value.verdict;
+  const { level, text } = overview.value.assessment.summary;
   const [title, tone] = LEVELS[level] ?? ["Cannot tell", "unknown"];
   return { title, tone, text: text.startsWith(`${title}: `) ? text.slice(title.length + 2) : text };
 }
+
+/**
+ * What `zkd status` warns about, for the whole ensemble or for one member. Only the server decides that.
+ * @param {Member} [member]
+ */
+export function findings(member) {
+  const all = overview.value?.assessment.findings ?? [];
+  return member ? all.filter((finding) => finding.member === member.id) : all;
+}
+
+/**
+ * The class for the worst of these findings, or "" if there is none.
+ * @param {Finding[]} some
+ */
+function worstTone(some) {
+  if (some.some((finding) => finding.severity === "failure")) return "bad";
+  return some.length ? "warn" : "";
+}
+
+/**
+ * The class of a figure that shows these subjects.
+ * @param {Subject[]} subjects
+ * @param {Member} [member]
+ */
+export const toneOf = (subjects, member) => worstTone(findings(member).filter((finding) => subjects.includes(finding.subject)));
+
+/** @param {Finding} finding */
+export const findingNotice = ({ severity, text }) => notice(severity === "failure" ? "error" : "warn", text);
 
 /** @param {number | null} id */
 export const nameOf = (id) => (id == null ? "This server" : `Server ${id}`);
@@ -58,13 +88,19 @@ export const memberLink = (id) => element("a", { href: memberAddress(id), class:
  * @param {Member} member
  * @returns {[text: string, tone: string]}
  */
-export function stateOf({ error, role = "", hangs, serves, draining }) {
+export function stateOf(member) {
   if (overview.isStale) return ["unknown", "unknown"];
-  if (error) return ["no answer", "bad"];
-  if (hangs) return ["hangs", "bad"];
-  if (!serves || role === "read-only") return [role === "read-only" ? role : "not serving", "warn"];
-  if (draining) return [`${role}, draining`, "warn"];
-  return [role, role === "leader" || role === "standalone" ? "good" : "plain"];
+  const problems = findings(member).filter((finding) => finding.severity !== "notice");
+  const leads = member.role === "leader" || member.role === "standalone";
+  return [stateText(member), worstTone(problems) || (leads ? "good" : "plain")];
+}
+
+/** @param {Member} member */
+function stateText({ error, role = "", hangs, serves, draining }) {
+  if (error) return "no answer";
+  if (hangs) return "hangs";
+  if (!serves && role !== "read-only") return role === "leader" ? "leader, no clients" : "not serving";
+  return draining ? `${role}, draining` : role;
 }
 
 /** @param {Member} member */
