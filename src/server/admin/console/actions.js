@@ -1,5 +1,5 @@
 // The actions on the ensemble and on its members. Each is a route of the admin server.
-import { element, labelled, quiet, select, table } from "./dom.js";
+import { element, labelled, prose, quiet, select, table } from "./dom.js";
 import { sessionLink } from "./links.js";
 import { actionButton, operate } from "./operation.js";
 import { members, nameOf } from "./overview.js";
@@ -117,7 +117,7 @@ function reload(chosen) {
     fields: left.length ? [quiet(`Left out, because there is no answer: ${left.join(", ")}.`)] : [],
     calls: on(chosen.map((member) => member.id)),
     details: ({ applied = [], needs_restart = [], warnings = [] }) => element("div", {}, changes("Setting", applied),
-      changes("Needs a restart", needs_restart), ...warnings.map((/** @type {string} */ text) => element("div", { class: "warn" }, text))),
+      changes("Needs a restart", needs_restart), ...warnings.map((/** @type {string} */ text) => element("div", { class: "warn" }, ...prose(text)))),
     isIncomplete: (result) => result.needs_restart?.length > 0,
     confirm: "Reload",
   });

@@ -1,6 +1,6 @@
 // Each application's sessions, data and requests against its limits.
 import { gather } from "./api.js";
-import { element, notice, quiet, render, table } from "./dom.js";
+import { element, notice, prose, quiet, render, table } from "./dom.js";
 import { Feed, greyIfStale } from "./feed.js";
 import { lockedPage } from "./locked.js";
 import { memberIds, nameOf } from "./overview.js";
@@ -51,10 +51,10 @@ export function applicationsPage(visit) {
   const [feed, list] = [new Feed(load, 5000), element("section", { id: "applications" })];
   function draw() {
     const { all = [], problems = [] } = feed.value ?? {};
-    const hint = all.length ? "Requests are those of the busiest member." : "There are no applications. Add one with zkd app add.";
+    const hint = all.length ? "Requests are those of the busiest member." : "There are no applications. Add one with `zkd app add`.";
     render(list, feed.error && notice("error", feed.error), ...problems.map((text) => notice("warn", text)),
       all.length > 0 && element("div", { class: "card flush stacked" }, table("Applications", COLUMNS, all)),
-      !feed.error && quiet(feed.value ? hint : "Loading …"));
+      !feed.error && quiet(...prose(feed.value ? hint : "Loading …")));
     greyIfStale(list, feed);
   }
   return { title: "Applications", parts: [list], feeds: [feed], draw };

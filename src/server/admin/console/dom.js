@@ -10,6 +10,13 @@ const INVISIBLE = /([\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]+)
 const INVISIBLE_IN_LINES = /((?:(?![\n\t])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}])+)/u;
 /** With more pieces than this, escapes are not highlighted: that many elements would be slow. */
 const PIECES_MAX = 2000;
+/** A name or a value in a sentence of the server, which quotes it as Rust's `{:?}` does. */
+const QUOTED = /"(?:[^"\\]|\\.)*(?:"|$)/;
+/** The value in a message about an invalid setting, which has no quotation marks. */
+const INVALID_VALUE = /=.*: expected /;
+const CODE = /(?<![^\s(])`[^`\n]+`/;
+/** Backticks in a user's text are matched as part of that text, so they never begin code. */
+const USER_TEXT_OR_CODE = new RegExp(`(${QUOTED.source}|${INVALID_VALUE.source}|${CODE.source})`);
 /** The events that `render` moves from a new element to the one that it keeps. */
 const HANDLERS = /** @type {const} */ (["onclick", "onchange", "oninput"]);
 
@@ -49,6 +56,20 @@ export function element(tag, attributes = {}, ...children) {
   }
   made.append(...nodes(children, tag === "pre" ? INVISIBLE_IN_LINES : INVISIBLE));
   return made;
+}
+
+/**
+ * A message of the server, with its commands as code instead of between backticks. Never use it for a text that has a user's
+ * words without quotation marks, such as a list of paths.
+ * @param {string} text
+ * @param {(words: string) => string} [reword] Applied to what is neither code nor a user's text.
+ * @returns {Child[]}
+ */
+export function prose(text, reword = (words) => words) {
+  return text.split(USER_TEXT_OR_CODE).map((piece, at) => {
+    if (at % 2 === 0) return reword(piece);
+    return piece.startsWith("`") ? element("code", {}, piece.slice(1, -1)) : piece;
+  });
 }
 
 /**

@@ -1,7 +1,7 @@
 // The ensemble: verdict, totals, a line for each member, charts, recent events, and the busiest clients.
 import { ensembleActions } from "./actions.js";
 import { charts } from "./chart.js";
-import { element, heading, render, table, tile } from "./dom.js";
+import { element, heading, prose, render, table, tile } from "./dom.js";
 import { isNotable, timeline } from "./events.js";
 import { greyIfStale } from "./feed.js";
 import { history, pastOf } from "./history.js";
@@ -50,7 +50,8 @@ export function ensemblePage(visit) {
   const lists = topLists(visit);
   function draw() {
     const { title, tone, text } = verdict();
-    const summary = element("div", { class: `verdict ${tone}`, role: "status" }, element("strong", {}, title), element("span", {}, text && sentence(text)));
+    const summary = element("div", { class: `verdict ${tone}`, role: "status" }, element("strong", {}, title),
+      element("span", {}, ...prose(text && sentence(text))));
     // Notices leave an ensemble healthy, and would be overlooked in its green box.
     const notices = overview.isStale ? [] : findings().filter((finding) => finding.severity === "notice");
     render(banner, summary, ...notices.map(findingNotice));

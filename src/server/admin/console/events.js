@@ -1,5 +1,5 @@
 // The events of all members on one timeline.
-import { element, labelled, notice, quiet, render, select } from "./dom.js";
+import { element, labelled, notice, prose, quiet, render, select } from "./dom.js";
 import { greyIfStale, redraw } from "./feed.js";
 import { history } from "./history.js";
 import { memberLink, nameOf } from "./overview.js";
@@ -40,8 +40,10 @@ export function timeline(isShown, limit) {
 /** @param {MemberEvent} event */
 function line({ id, time_ms, first_ms, count, level, topic, text }) {
   const repeats = count > 1 && element("span", { class: "badge plain" }, `${number(count)} times since ${clock(first_ms)}`);
+  // The sentence about an action can have the operator's name, without quotation marks.
+  const words = topic === "action" ? [text] : prose(text);
   return element("li", { class: `${level} ${topic}` }, element("time", { title: time(time_ms) }, clock(time_ms)),
-    element("span", {}, memberLink(id), ` ${text} `, repeats));
+    element("span", {}, memberLink(id), " ", ...words, " ", repeats));
 }
 
 /** @type {import("./main.js").PageMaker} */

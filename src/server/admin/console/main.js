@@ -5,7 +5,7 @@ import { NOBODY, change, session } from "./api.js";
 import { applicationsPage } from "./applications.js";
 import { dataPage } from "./data.js";
 import { ask, tell } from "./dialog.js";
-import { button, element, labelled, message, part, quiet, render, visible } from "./dom.js";
+import { button, element, labelled, message, part, prose, quiet, render, visible } from "./dom.js";
 import { ensemblePage } from "./ensemble.js";
 import { eventsPage } from "./events.js";
 import { Feed } from "./feed.js";
@@ -126,8 +126,8 @@ function drawLinks(current) {
 function logIn() {
   const name = element("input", { name: "name", required: true, autocomplete: "username", autofocus: true, spellcheck: "false" });
   const password = element("input", { name: "password", type: "password", required: true, autocomplete: "current-password" });
-  const hint = "Log in with a digest user name and password, as with addauth in zkd cli. ACLs determine what you can read and change.";
-  ask("Log in", [quiet(hint), labelled("Name", name), labelled("Password", password)], "Log in", async (form) => {
+  const hint = "Log in with a digest user name and password, as with `addauth` in `zkd cli`. ACLs determine what you can read and change.";
+  ask("Log in", [quiet(...prose(hint)), labelled("Name", name), labelled("Password", password)], "Log in", async (form) => {
     await change("login", form);
     await rights.refresh();
   });

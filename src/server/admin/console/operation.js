@@ -1,7 +1,7 @@
 // The dialog of an action: it shows a dry run first, then the progress and the result.
 import { act } from "./api.js";
 import { openDialog, tell } from "./dialog.js";
-import { button, element, message, quiet, render } from "./dom.js";
+import { button, element, message, prose, quiet, render } from "./dom.js";
 import { history } from "./history.js";
 import { nameOf, overview } from "./overview.js";
 import { sentence } from "./words.js";
@@ -16,6 +16,7 @@ import { sentence } from "./words.js";
  * @property {(result: any) => import("./dom.js").Child} [details] What is shown of a member's result besides its message.
  * @property {(result: any) => boolean} [isIncomplete] Whether a result is a warning.
  * @property {(result: any) => boolean} [isAll] Whether the result of a dry run leaves nothing to confirm.
+ * @property {boolean} [listsPaths] Whether its progress and its result have paths without quotation marks.
  * @property {string} confirm The text of the button.
  * @property {boolean} [isDangerous]
  * @property {() => unknown} [then] Called when the action has ended.
@@ -37,14 +38,21 @@ export function actionButton({ access, logIn }, text, start, kind) {
 /**
  * The lines after the first are steps or settings, whose layout matters.
  * @param {string} text
+ * @param {(text: string) => import("./dom.js").Child[]} show
  */
-function paragraphs(text) {
+function paragraphs(text, show) {
   const [first, ...rest] = text.split("\n");
-  return [first, rest.length > 0 && element("pre", {}, rest.join("\n").replace(/^\n+/, ""))];
+  return [...show(first), rest.length > 0 && element("pre", {}, ...show(rest.join("\n").replace(/^\n+/, "")))];
 }
 
+/**
+ * The server names an option of the command line, for which the dialog has a checkbox.
+ * @param {string} text
+ */
+const errorProse = (text) => prose(text, (words) => words.replaceAll("--force", "“Force”"));
+
 /** @param {Action} action */
-export function operate({ title, about, route, fields = [], calls, details, isIncomplete, isAll, confirm: confirmText, isDangerous, then }) {
+export function operate({ title, about, route, fields = [], calls, details, isIncomplete, isAll, listsPaths, confirm: confirmText, isDangerous, then }) {
   const [stage, log] = [element("h3"), element("ol", { class: "log", role: "log" })];
   const inputs = element("fieldset", {}, ...fields);
   const { dialog, form, confirm, cancel, values } = openDialog(title, [quiet(about), inputs, stage, log], "Check");
@@ -52,6 +60,7 @@ export function operate({ title, about, route, fields = [], calls, details, isIn
   /** @type {import("./api.js").Call[] | undefined} The calls whose dry run has passed. */
   let checked;
   let running = new AbortController();
+  const show = listsPaths ? (/** @type {string} */ text) => [text] : prose;
 
   /** @param {string} tone @param {...import("./dom.js").Child} content */
   function say(tone, ...content) {
@@ -76,9 +85,9 @@ export function operate({ title, about, route, fields = [], calls, details, isIn
     await act(route, sent, ({ member, progress, result, message: text, error }) => {
       const who = wanted.length > 1 && element("strong", {}, `${nameOf(member)}: `);
       if (error || (isDry && result && isAll?.(result))) isGood = false;
-      if (progress) say("step", who, ...paragraphs(progress));
-      if (error) say("bad", who, ...paragraphs(sentence(error).replaceAll("--force", "“Force”")));
-      if (result) say(!isDry && isIncomplete?.(result) ? "warn" : "good", who, ...paragraphs(text ?? "Done."), details?.(result));
+      if (progress) say("step", who, ...paragraphs(progress, show));
+      if (error) say("bad", who, ...paragraphs(sentence(error), errorProse));
+      if (result) say(!isDry && isIncomplete?.(result) ? "warn" : "good", who, ...paragraphs(text ?? "Done.", show), details?.(result));
     }, signal).catch((error) => {
       isGood = false;
       say("bad", message(error), !isDry && " The action may still be running: see the events.");

@@ -1,6 +1,6 @@
 // The state of the members, which every page shows or needs.
 import { read } from "./api.js";
-import { element, notice } from "./dom.js";
+import { element, notice, prose } from "./dom.js";
 import { Feed } from "./feed.js";
 import { memberAddress } from "./links.js";
 
@@ -66,7 +66,7 @@ function worstTone(some) {
 export const toneOf = (subjects, member) => worstTone(findings(member).filter((finding) => subjects.includes(finding.subject)));
 
 /** @param {Finding} finding */
-export const findingNotice = ({ severity, text }) => notice(severity === "failure" ? "error" : "warn", text);
+export const findingNotice = ({ severity, text }) => notice(severity === "failure" ? "error" : "warn", ...prose(text));
 
 /** @param {number | null} id */
 export const nameOf = (id) => (id == null ? "This server" : `Server ${id}`);

@@ -2,7 +2,7 @@
 import { actionButton, operate } from "./operation.js";
 import { gather } from "./api.js";
 import { tell } from "./dialog.js";
-import { card, element, facts, message, notice, quiet, render, table, tile } from "./dom.js";
+import { card, element, facts, message, notice, prose, quiet, render, table, tile } from "./dom.js";
 import { Feed, greyIfStale } from "./feed.js";
 import { pageAddress, sessionLink, znodeLink } from "./links.js";
 import { lockedPage } from "./locked.js";
@@ -75,6 +75,7 @@ export function closeButton({ id, connected, member, address, identities }, visi
     route: "session_close",
     calls: () => [{ member: connected ? member : visit.access.member, parameters: { id } }],
     fields: connected ? [facts([["Client", address], ["Identities", identities.join(", ")]])] : [],
+    listsPaths: true,
     confirm: "Close the session",
     isDangerous: true,
     then,
@@ -97,6 +98,6 @@ export async function showLock(path, access) {
     render(content, holders.length ? card("Held by", table("Holders", columns, holders)) : quiet("Nobody holds this lock."),
       waiters.length > 0 && card(`Waiting: ${number(contenders - holders.length)}`, table("Waiters", columns, waiters)));
   } catch (error) {
-    render(content, notice("error", message(error)));
+    render(content, notice("error", ...prose(message(error))));
   }
 }
