@@ -10,11 +10,11 @@ import { number, sentence } from "./words.js";
 
 /** @type {import("./dom.js").Column<Entry>[]} */
 const COLUMNS = [
-  ["Identity", (entry) => element("span", {}, entry.identity, element("small", {}, entry.details))],
-  ["Kind", (entry) => entry.kind],
-  ["Servers", (entry) => entry.servers.join(", ")],
+  ["Identity", (entry) => element("span", {}, entry.identity, element("small", {}, entry.details)), "long"],
+  ["Kind", (entry) => entry.kind, "whole"],
+  ["Servers", (entry) => entry.servers.join(", "), "titled whole"],
   ["Clients", (entry) => number(entry.connections || null), "figure"],
-  ["Expires", (entry) => entry.expires ?? ""],
+  ["Expires", (entry) => entry.expires ?? "", "titled whole"],
 ];
 
 async function load() {

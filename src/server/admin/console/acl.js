@@ -18,7 +18,7 @@ export function aclCard(znode, access, changed) {
   /** @type {import("./dom.js").Column<AclEntry>[]} */
   const columns = [
     ["Identity", identity],
-    ["Permissions", (entry) => PERMS.filter(([letter]) => entry.perms.includes(letter)).map(([, name]) => name).join(", ") || "none"],
+    ["Permissions", (entry) => PERMS.filter(([letter]) => entry.perms.includes(letter)).map(([, name]) => name).join(", ") || "none", "words"],
   ];
   const edit = access.may_write && znode.acl && element("div", { class: "buttons" }, button("Edit the ACL", () => editAcl(znode, changed)));
   return element("div", { class: "card" }, element("div", { class: "heading" }, element("h3", {}, "ACL"), edit),

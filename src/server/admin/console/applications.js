@@ -30,12 +30,12 @@ const COLUMNS = [
   ["Paths", (app) => lines([
     ...app.subtrees.map(({ path }) => markedPath(path, app.full_paths.includes(path))),
     ...app.read_paths.map((path) => `${path} (read-only)`),
-  ])],
+  ]), "long"],
   ["Znodes", (app) => lines(app.subtrees.map((tree) => usage(number, tree.znodes, tree.max_znodes, tree.is_partial))), "figure"],
   ["Data", (app) => lines(app.subtrees.map((tree) => usage(size, tree.bytes, tree.max_bytes, tree.is_partial))), "figure"],
   ["Sessions", (app) => number(app.sessions), "figure"],
   ["Requests/s", (app) => usage(number, app.requests_per_second, app.max_rate), "figure"],
-  ["Violations", (app) => noted(number(app.violations), app.recent_violation)],
+  ["Violations", (app) => noted(number(app.violations), app.recent_violation), "titled long"],
 ];
 
 async function load() {

@@ -40,7 +40,7 @@ export function contents(data) {
   const view = element("div");
   const buttons = forms.map(([name, make]) => element("button", { onclick: () => choose(name, make) }, name));
   const choose = (/** @type {string} */ name, /** @type {() => string} */ make) => {
-    render(view, element("pre", { tabindex: "0", "aria-label": "Data" }, make()));
+    render(view, element("pre", { class: name === "Hex" && "hex", tabindex: "0", "aria-label": "Data" }, make()));
     for (const button of buttons) button.setAttribute("aria-pressed", String(button.textContent === name));
   };
   choose(...forms[0]);

@@ -110,7 +110,8 @@ export function part(id) {
 }
 
 /**
- * A column's `kind` is the class of its cells, and its `head` replaces the title.
+ * A column's `kind` is the class of its cells, and its `head` replaces the title. On a phone, a `long` cell has a line of its own, and
+ * a `figure` or a `titled` one shows its title.
  * @template Row
  * @param {string} label
  * @param {Column<Row>[]} columns

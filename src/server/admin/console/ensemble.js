@@ -74,7 +74,7 @@ function tiles() {
   /** @param {string} name @param {(member: Member) => number | null | undefined} value @param {typeof number} words @param {string} [tone] */
   function sum(name, value, words, tone) {
     const known = all.map(value).filter((one) => one != null);
-    const note = known.length > 0 && known.length < all.length && `on ${known.length} of ${all.length} members`;
+    const note = known.length > 0 && known.length < all.length && `${known.length} of ${all.length} members`;
     return tile(name, known.length ? words(known.reduce((total, one) => total + one)) : "", note, tone);
   }
   // All members have the same data. The one that lags least knows them best.

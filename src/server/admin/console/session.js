@@ -88,7 +88,7 @@ export async function showLock(path, access) {
   tell(`Lock ${path}`, content);
   /** @type {import("./dom.js").Column<Contender>[]} */
   const columns = [
-    ["Session", ({ session }) => (session ? sessionLink(session) : "not ephemeral")],
+    ["Session", ({ session }) => (session ? sessionLink(session) : "not ephemeral"), "whole"],
     ["Znode", (one) => element("span", {}, znodeLink(one.path), element("small", {}, `created ${time(one.created_ms)}`))],
   ];
   try {

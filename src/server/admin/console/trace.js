@@ -23,7 +23,7 @@ const COLUMNS = [
   ["Operation", ({ kind, operation, within, watch }) => element("span", { class: "whole" },
     element("span", { class: `badge ${kind === "write" ? "warn" : kind === "read" ? "plain" : "good"}` }, operation),
     element("small", {}, [within && `in ${within}`, watch && "sets a watch"].filter(Boolean).join(", ")))],
-  ["Path", (one) => znodeLink(one.path)],
+  ["Path", (one) => znodeLink(one.path), "long"],
   ["Result", (one) => one.result, "whole"],
   ["Size", (one) => bytes(one.bytes), "figure"],
   ["Latency", (one) => milliseconds(one.latency_ms), "figure"],
