@@ -13,7 +13,7 @@ import time
 
 from playwright.sync_api import Error, expect, sync_playwright
 
-from admin.console_tests import actions, data, pages, rights
+from admin.console_tests import actions, appearance, data, pages, rights
 from admin.console_tests.browser import SIZE, Consoles, make_ensemble
 from admin.console_tests.pictures import take_pictures
 from support.named_hosts import enter_network
@@ -26,6 +26,10 @@ TESTS = (
     pages.every_member_has_its_own_figures,
     pages.frozen_servers_are_noticed,
     pages.a_phone_shows_everything_in_its_width,
+    appearance.every_page_fits_a_desktop_and_a_phone,
+    appearance.a_standalone_server_fits_too,
+    appearance.tiles_warn_when_zkd_status_does,
+    appearance.commands_are_code_and_names_are_text,
     data.data_are_shown_as_text,
     data.data_are_changed,
     data.a_search_finds_only_what_the_user_may_list,
