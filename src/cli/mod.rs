@@ -1,17 +1,21 @@
 //! The command line: the server by default, tools as subcommands. This module only parses and dispatches.
 
+mod help;
 mod manual;
 #[cfg(test)]
 mod reference;
 mod serve;
+mod unknown_command;
 
-use std::path::Path;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+
+use unknown_command::TypedWord;
 
 use crate::apache::{container, migrate, script, script_names, shell};
-use crate::server::hidden_settings;
+use crate::server::{greeting, hidden_settings};
 use crate::terminal::{INVOCATION_ERROR, exit_code, print_error_line};
 use crate::tools::{
     access, app, backup, bench, cert, init, leader, log, member, probe, rebalance, recover, reload, restore, session,
@@ -22,8 +26,8 @@ use crate::tools::{
 #[derive(Debug, Parser)]
 #[command(
     name = "zkd",
-    version = concat!(env!("CARGO_PKG_VERSION"), " (", env!("ZKD_BUILT_FROM"), ")"),
-    max_term_width = 100,
+    version = greeting::RELEASE,
+    max_term_width = help::WIDTH_MAX,
     args_conflicts_with_subcommands = true,
     after_help = "\
         Exit status of the server:\n  \
@@ -118,17 +122,12 @@ pub fn main() -> ExitCode {
     if let Some(code) = script_names::run_as_called() {
         return code;
     }
-    // Clap would take a misspelt subcommand for the configuration file.
-    if let Some(word) = std::env::args_os().nth(1).filter(|word| !Path::new(word).exists())
-        && let Some(name) = word
-            .to_str()
-            .filter(|word| !word.starts_with('-') && !Tool::has_subcommand(word))
-            .and_then(serve::similar_command)
-    {
-        print_error_line(format!("zkd: there is no command or file {word:?}; did you mean `zkd {name}`?"));
+    let parsed = parse();
+    if let Some(text) = explain_unknown_command(&parsed) {
+        print_error_line(format!("zkd: {text}"));
         return ExitCode::from(INVOCATION_ERROR);
     }
-    match Cli::try_parse() {
+    match parsed {
         Ok(Cli { tool: Some(tool), .. }) => run_tool(tool),
         Ok(Cli { tool: None, serve }) => serve::run(&serve),
         Err(error) => {
@@ -137,6 +136,38 @@ pub fn main() -> ExitCode {
             ExitCode::from(if help { 0 } else { INVOCATION_ERROR })
         }
     }
+}
+
+fn parse() -> Result<Cli, clap::Error> {
+    let mut zkd = help::with_layout(Cli::command());
+    let mut matches = zkd.try_get_matches_from_mut(std::env::args_os())?;
+    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut zkd))
+}
+
+/// The error message if the command line has a word that is neither a command nor an argument for a server.
+fn explain_unknown_command(parsed: &Result<Cli, clap::Error>) -> Option<String> {
+    let words: Vec<_> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+    let (first, rest) = words.split_first()?;
+    let typed = match parsed {
+        Ok(Cli { tool: Some(_), .. }) => return None,
+        Ok(Cli { tool: None, serve }) => {
+            let word = serve.positional.first()?;
+            let arguments = if word == first { rest } else { &[] };
+            TypedWord { word, arguments, may_be_file: serve.positional.len() == 1 }
+        }
+        Err(_) if first == "help" || Tool::has_subcommand(first) => return None,
+        // `zkd --server zk1 status` fails at an option that only the command has.
+        Err(error)
+            if error.kind() == ErrorKind::UnknownArgument
+                && first.starts_with("--")
+                && let Some(word) = rest.iter().find(|word| Tool::has_subcommand(word)) =>
+        {
+            TypedWord { word, arguments: &[], may_be_file: true }
+        }
+        // `zkd ls -R /` fails at an option that the command which was meant does have.
+        Err(_) => TypedWord { word: first, arguments: rest, may_be_file: true },
+    };
+    unknown_command::explain(&typed)
 }
 
 fn run_tool(tool: Tool) -> ExitCode {

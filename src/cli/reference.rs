@@ -10,6 +10,7 @@ use clap::builder::StyledStr;
 use clap::{Arg, ArgAction, Args, Command, CommandFactory};
 
 use super::Cli;
+use super::help::{EXAMPLES, GROUPS};
 use crate::tools::connect_args::ConnectArgs;
 
 /// Paragraphs are wrapped at this column.
@@ -80,6 +81,9 @@ fn push_command(page: &mut String, definition: &Command, name: &str, described: 
     let level = if name.matches(' ').count() < 2 { "##" } else { "###" };
     page.push_str(&format!("{level} {name}\n\n"));
     push_text(page, command.get_long_about().or_else(|| command.get_about()));
+    if name == "zkd" {
+        push_text(page, Some(&EXAMPLES.into()));
+    }
     let usage = command.render_usage().to_string();
     let usage: Vec<_> = usage.trim_start_matches("Usage:").lines().map(str::trim).collect();
     if usage.iter().any(|line| line.replace(" [OPTIONS]", "").replace(" <COMMAND>", "") != name) {
@@ -96,8 +100,11 @@ fn push_command(page: &mut String, definition: &Command, name: &str, described: 
     // The sections of a tool's subcommands follow at once, so only the tools need an index.
     if name == "zkd" {
         let item =
-            |tool: &&Command| wrap(&format!("{}: {}", link(&full_name(tool)), sentence(tool.get_about())), "* ", "  ");
-        push_list(page, "Subcommands", subcommands.iter().map(item).collect());
+            |tool: &Command| wrap(&format!("{}: {}", link(&full_name(tool)), sentence(tool.get_about())), "* ", "  ");
+        for group in &GROUPS {
+            let tools = group.commands.iter().filter_map(|name| definition.find_subcommand(name));
+            push_list(page, group.title, tools.map(item).collect());
+        }
     }
     push_text(page, command.get_after_long_help().or_else(|| command.get_after_help()));
     for subcommand in subcommands {

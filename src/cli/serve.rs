@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::{Args, CommandFactory};
+use clap::Args;
 
 use crate::apache::container;
 use crate::config::{Config, NoteLevel, key_value};
@@ -30,7 +30,7 @@ pub(super) struct ServeArgs {
     overrides: Vec<(String, String)>,
     /// Arguments as for Apache ZooKeeper: a configuration file, or `PORT DATADIR [TICKTIME] [MAXCNXNS]`.
     #[arg(value_name = "CONFIG | PORT DATADIR", num_args = 0..=4)]
-    positional: Vec<String>,
+    pub(super) positional: Vec<String>,
     /// Run a standalone server for tests, and print its address when it is ready.
     ///
     /// It listens on free ports of 127.0.0.1, and keeps its data in a new directory below TMPDIR, without flushing them. It stops
@@ -89,14 +89,6 @@ fn configure(args: &ServeArgs, kind: &ProcessKind) -> anyhow::Result<(Config, Co
         container::check_server(&config)?;
     }
     Ok((config, Box::new(move || load_again(file.as_deref(), &overrides))))
-}
-
-/// The subcommand that a word may be a misspelling of.
-pub(super) fn similar_command(word: &str) -> Option<String> {
-    let names: Vec<_> = super::Cli::command().get_subcommands().map(|command| command.get_name().to_owned()).collect();
-    let (distance, name) =
-        names.into_iter().map(|name| (strsim::osa_distance(&word.to_lowercase(), &name), name)).min()?;
-    (distance <= name.len() / 3).then_some(name)
 }
 
 #[cfg(test)]

@@ -71,6 +71,7 @@ mod temporary;
 mod threads;
 mod top;
 mod trace;
+mod unknown_commands;
 mod unread_answers;
 mod user_input;
 mod watches;

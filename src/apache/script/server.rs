@@ -19,6 +19,9 @@ use crate::server::hidden_settings;
 use crate::server::script_settings::{self, ScriptSettings};
 use crate::terminal::safe_text::Safe;
 
+/// What the script can do, in the order of its usage text.
+pub(crate) const ACTIONS: [&str; 7] =
+    ["start", "start-foreground", "stop", "version", "restart", "status", "print-cmd"];
 /// A server has started if its process still runs after this time.
 const START_WAIT: Duration = Duration::from_secs(1);
 /// How long `stop` waits for the server to exit.
@@ -87,7 +90,7 @@ impl Script {
             }
             "print-cmd" => self.print_command(&text),
             _ => {
-                let actions = "start|start-foreground|stop|version|restart|status|print-cmd";
+                let actions = ACTIONS.join("|");
                 print_error_line(format!("Usage: {} [--config <conf-dir>] {{{actions}}}", self.shown));
                 ExitCode::SUCCESS
             }

@@ -129,7 +129,7 @@ pub(super) fn is_known(name: &str) -> bool {
 }
 
 /// The names of all commands, in order.
-pub(super) fn names() -> Vec<&'static str> {
+pub(crate) fn names() -> Vec<&'static str> {
     let mut names: Vec<_> = COMMANDS.iter().map(|command| command.name).chain(OWN.map(|(name, _)| name)).collect();
     names.sort_unstable();
     names

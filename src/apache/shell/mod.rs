@@ -29,6 +29,7 @@ use std::time::Duration;
 use clap::Args;
 
 use command_error::CommandError;
+pub(crate) use commands::names as command_names;
 use editor::{CommandEditor, UserInput};
 use print::{EventPrinter, print_line};
 use settings::ShellOptions;
