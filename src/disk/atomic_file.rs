@@ -8,7 +8,7 @@ use std::sync::Once;
 
 use rustix::io::Errno;
 
-use super::direct_io::DirectWriter;
+use super::direct_io::{DirectWriter, PieceSize};
 use super::own_files::{create_file, create_file_like};
 use crate::database::storage::disk::temporary_name;
 
@@ -16,9 +16,10 @@ use crate::database::storage::disk::temporary_name;
 pub(super) fn replace(
     dir: &Path,
     name: &str,
+    piece_size: PieceSize,
     fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<u64> {
-    let mut file = NewFile::create(dir, name)?;
+    let mut file = NewFile::create_by(dir, name, piece_size, create_file)?;
     fill(&mut file)?;
     file.finish()
 }
@@ -32,7 +33,7 @@ pub fn replace_file(path: &Path, like: &Path, bytes: &[u8]) -> io::Result<()> {
     let (Some(dir), Some(name)) = (path.parent(), path.file_name().and_then(OsStr::to_str)) else {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a valid file name"));
     };
-    let mut file = NewFile::create_by(dir, name, |path| create_file_like(path, like))?;
+    let mut file = NewFile::create_by(dir, name, PieceSize::Small, |path| create_file_like(path, like))?;
     file.write_all(bytes)?;
     file.finish().map(drop)
 }
@@ -54,12 +55,17 @@ impl NewFile {
     /// # Errors
     /// File system errors.
     pub fn create(dir: &Path, name: &str) -> io::Result<Self> {
-        Self::create_by(dir, name, create_file)
+        Self::create_by(dir, name, PieceSize::Small, create_file)
     }
 
-    fn create_by(dir: &Path, name: &str, create: impl FnOnce(&Path) -> io::Result<File>) -> io::Result<Self> {
+    fn create_by(
+        dir: &Path,
+        name: &str,
+        piece_size: PieceSize,
+        create: impl FnOnce(&Path) -> io::Result<File>,
+    ) -> io::Result<Self> {
         let temporary = dir.join(temporary_name(name));
-        let out = Some(DirectWriter::new(create(&temporary)?));
+        let out = Some(DirectWriter::new(create(&temporary)?, piece_size));
         Ok(Self { dir: dir.to_owned(), name: name.to_owned(), temporary, out })
     }
 

@@ -16,9 +16,24 @@ use crate::platform::set_direct;
 
 /// The block size: a multiple of what any disk in use requires.
 pub(super) const BLOCK_BYTES: usize = 4096;
-/// The size of one write of a large file. A flush of the log can have to wait for one: with 256 KiB, 1 % of the flushes took
-/// 0.6 ms longer.
-const PIECE_BYTES: usize = 16 * BLOCK_BYTES;
+
+/// How much of a large file is read or written at a time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PieceSize {
+    /// Beside a log, whose flush can have to wait for one piece: with 256 KiB, 1 % of the flushes took 0.6 ms longer.
+    Small,
+    /// While the server waits for the file. One such request keeps a disk busy without a second one.
+    Large,
+}
+
+impl PieceSize {
+    pub(super) const fn bytes(self) -> usize {
+        match self {
+            Self::Small => 16 * BLOCK_BYTES,
+            Self::Large => 4 << 20,
+        }
+    }
+}
 
 /// Whether the error says that the file system does not support direct writes.
 pub(super) fn is_unsupported(error: &io::Error) -> bool {
@@ -42,6 +57,7 @@ impl AlignedBuffer {
 #[derive(Debug)]
 pub(super) struct DirectWriter {
     file: File,
+    piece_bytes: usize,
     /// The bytes after the last complete piece.
     staged: AlignedBuffer,
     filled: usize,
@@ -50,28 +66,29 @@ pub(super) struct DirectWriter {
 }
 
 impl DirectWriter {
-    pub(super) fn new(file: File) -> Self {
-        Self { file, staged: AlignedBuffer::default(), filled: 0, written: 0 }
+    pub(super) fn new(file: File, piece_size: PieceSize) -> Self {
+        Self { file, piece_bytes: piece_size.bytes(), staged: AlignedBuffer::default(), filled: 0, written: 0 }
     }
 
     fn write_piece(&mut self) -> io::Result<()> {
         if self.written == 0 {
             set_direct(&self.file, true).or_else(tolerate)?;
         }
-        let piece = self.staged.get(PIECE_BYTES)?;
+        let piece = self.staged.get(self.piece_bytes)?;
         if let Err(error) = self.file.write_all_at(piece, self.written) {
             tolerate(error)?;
             set_direct(&self.file, false)?;
             self.file.write_all_at(piece, self.written)?;
         }
-        (self.written, self.filled) = (self.written + PIECE_BYTES as u64, 0);
+        self.written += self.piece_bytes as u64;
+        self.filled = 0;
         Ok(())
     }
 
     /// Writes the rest and flushes the file. Returns its length in bytes.
     pub(super) fn finish(mut self) -> io::Result<u64> {
         set_direct(&self.file, false)?;
-        let rest = &self.staged.get(PIECE_BYTES)?[..self.filled];
+        let rest = &self.staged.get(self.piece_bytes)?[..self.filled];
         self.file.write_all_at(rest, self.written)?;
         self.file.sync_all()?;
         Ok(self.written + self.filled as u64)
@@ -93,11 +110,11 @@ fn tolerate(error: io::Error) -> io::Result<()> {
 
 impl Write for DirectWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let room = &mut self.staged.get(PIECE_BYTES)?[self.filled..];
+        let room = &mut self.staged.get(self.piece_bytes)?[self.filled..];
         let taken = bytes.len().min(room.len());
         room[..taken].copy_from_slice(&bytes[..taken]);
         self.filled += taken;
-        if self.filled == PIECE_BYTES {
+        if self.filled == self.piece_bytes {
             // After an error the caller can write the same bytes again.
             self.write_piece().inspect_err(|_| self.filled -= taken)?;
         }
@@ -121,9 +138,9 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let create = |name| File::create(dir.path().join(name)).expect("creates");
         let can = set_direct(&create("other"), true).is_ok();
-        let mut out = DirectWriter::new(create("file"));
+        let mut out = DirectWriter::new(create("file"), PieceSize::Small);
         let is_direct = |out: &DirectWriter| fcntl_getfl(&out.file).expect("flags").contains(OFlags::DIRECT);
-        out.write_all(&[7; PIECE_BYTES - 1]).expect("writes");
+        out.write_all(&[7; PieceSize::Small.bytes() - 1]).expect("writes");
         assert!(!is_direct(&out), "a small file is none of this");
         out.write_all(&[7; 2]).expect("writes");
         assert_eq!(is_direct(&out), can);
@@ -133,14 +150,17 @@ mod tests {
     fn a_file_of_any_length_has_the_bytes_that_were_written() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("file");
-        for length in [0, 1, BLOCK_BYTES, PIECE_BYTES - 1, PIECE_BYTES, PIECE_BYTES + 1, 3 * PIECE_BYTES + 4099] {
-            let bytes: Vec<u8> = (0..length).map(|at| (at * 31 % 251) as u8).collect();
-            let mut out = DirectWriter::new(File::create(&path).expect("creates"));
-            for part in bytes.chunks(10_007) {
-                out.write_all(part).expect("writes");
+        for piece_size in [PieceSize::Small, PieceSize::Large] {
+            let piece = piece_size.bytes();
+            for length in [0, 1, BLOCK_BYTES, piece - 1, piece, piece + 1, 2 * piece + 4099] {
+                let bytes: Vec<u8> = (0..length).map(|at| (at * 31 % 251) as u8).collect();
+                let mut out = DirectWriter::new(File::create(&path).expect("creates"), piece_size);
+                for part in bytes.chunks(10_007) {
+                    out.write_all(part).expect("writes");
+                }
+                assert_eq!(out.finish().expect("finishes"), length as u64);
+                assert!(std::fs::read(&path).expect("reads") == bytes, "{length}");
             }
-            assert_eq!(out.finish().expect("finishes"), length as u64);
-            assert!(std::fs::read(&path).expect("reads") == bytes, "{length}");
         }
     }
 }

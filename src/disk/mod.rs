@@ -28,6 +28,7 @@ mod write_ahead;
 pub(crate) use atomic_file::sync_dir;
 pub use atomic_file::{NewFile, replace_file};
 pub use background_pace::{BackgroundPace, BackgroundSpeed};
+pub use direct_io::PieceSize;
 pub use disk_usage::DiskUsage;
 pub use load_database::{load_database, load_database_timed, load_database_until};
 pub use loader_threads::LoaderThreads;

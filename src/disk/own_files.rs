@@ -8,6 +8,7 @@ use std::path::Path;
 use rustix::fs::{Mode, OFlags, XattrFlags};
 
 use super::atomic_file::{replace, sync_dir};
+use super::direct_io::PieceSize;
 use super::volume::{Volume, is_out_of_space};
 
 const ACCESS_CONTROL_LIST: &str = "system.posix_acl_access";
@@ -107,7 +108,7 @@ pub fn open_unshared(path: &Path, kept_bytes: u64) -> io::Result<File> {
     }
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let mut kept = File::open(path)?.take(kept_bytes);
-    replace(parent(path), &name, &mut |out| io::copy(&mut kept, out).map(drop))?;
+    replace(parent(path), &name, PieceSize::Small, &mut |out| io::copy(&mut kept, out).map(drop))?;
     open()
 }
 

@@ -9,11 +9,10 @@ use std::os::unix::fs::FileExt;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::thread;
 
-use super::direct_io::{AlignedBuffer, is_unsupported};
+use super::direct_io::{AlignedBuffer, PieceSize, is_unsupported};
 use crate::platform::set_direct;
 
-/// The size of one read, which keeps a disk busy without a second one.
-const PIECE_BYTES: usize = 4 << 20;
+const PIECE_BYTES: usize = PieceSize::Large.bytes();
 /// How many pieces wait for the consumer at most.
 const QUEUED_MAX: usize = 2;
 

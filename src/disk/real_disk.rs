@@ -9,6 +9,7 @@ use std::time::UNIX_EPOCH;
 use parking_lot::Mutex;
 
 use super::atomic_file::{replace, sync_dir};
+use super::direct_io::PieceSize;
 use super::own_files::{create_directory, open_unshared};
 use super::read_ahead::PrefetchingReader;
 use super::snapshot_reserve::{SnapshotReserve, SpendingWriter};
@@ -168,6 +169,21 @@ impl RealDisk {
     fn path(&self, dir: Dir, name: &str) -> PathBuf {
         self.dir(dir).join(name)
     }
+
+    /// [`Disk::replace`] for a snapshot, which may spend the reserve.
+    ///
+    /// # Errors
+    /// File system errors, and those of `fill`.
+    pub fn replace_snapshot(
+        &self,
+        name: &str,
+        piece_size: PieceSize,
+        fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
+    ) -> io::Result<u64> {
+        let mut loan = self.reserve.lend();
+        let spend = &mut |out: &mut dyn Write| fill(&mut SpendingWriter { out, loan: &mut loan });
+        replace(self.dir(Dir::Snapshots), name, piece_size, spend).inspect_err(|_| loan.repay())
+    }
 }
 
 impl Disk for RealDisk {
@@ -214,14 +230,12 @@ impl Disk for RealDisk {
 
     fn replace(&self, dir: Dir, name: &str, fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<u64> {
         if SnapshotFile::parse(name).is_some() {
-            let mut loan = self.reserve.lend();
-            let written = replace(self.dir(dir), name, &mut |out| fill(&mut SpendingWriter { out, loan: &mut loan }));
-            return written.inspect_err(|_| loan.repay());
+            return self.replace_snapshot(name, PieceSize::Small, fill);
         }
-        match replace(self.dir(dir), name, fill) {
+        match replace(self.dir(dir), name, PieceSize::Small, fill) {
             // Another program has taken the space that the log leaves for small files.
             Err(error) if is_out_of_space(&error) && dir == Dir::Snapshots && self.reserve.release_step() => {
-                replace(self.dir(dir), name, fill)
+                replace(self.dir(dir), name, PieceSize::Small, fill)
             }
             written => written,
         }

@@ -94,8 +94,7 @@ pub(crate) fn write(disk: &SimDisk, snapshot: Zxid, before: &[Zxid], logged: &[Z
     let mut database = database(before);
     let digest = database.snapshot_digest().map(|digest| SnapshotDigest { zxid: snapshot, ..digest });
     let body = encode_database(&mut database);
-    let start =
-        SnapshotStart { snapshot: SnapshotId(0), zxid: snapshot, digest, head: Vec::new(), waits_for_space: false };
+    let start = SnapshotStart { snapshot: SnapshotId(0), zxid: snapshot, digest, head: Vec::new(), blocks_txns: false };
     write_snapshot_file(disk, &start, &body).expect("a disk that works");
     let mut log = LogWriter::new(LogFiles::Exact);
     log.append(logged.iter().map(|zxid| txn(*zxid)).collect());

@@ -326,7 +326,7 @@ pub(crate) trait OutputExecutor: Environment {
                 storage.snapshots.remove(at);
                 self.give(node, Input::SnapshotWritten { snapshot, durable: None });
             }
-            WalkProgress::Done if job.start.waits_for_space && storage.disk.is_full() => {
+            WalkProgress::Done if job.start.blocks_txns && storage.disk.is_full() => {
                 storage.unwritten_snapshot = Some(storage.snapshots.remove(at));
                 self.retry_snapshot(node);
             }

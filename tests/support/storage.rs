@@ -110,7 +110,7 @@ impl Storage {
                 zxid: Zxid::ZERO,
                 digest,
                 head: Vec::new(),
-                waits_for_space: false,
+                blocks_txns: false,
             };
             write_snapshot_file(disk, &start, &body).map_err(|error| error.to_string())?;
             remove_initialize_marker(&**disk).map_err(|error| error.to_string())?;

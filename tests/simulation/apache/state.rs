@@ -132,7 +132,7 @@ impl ApacheState {
             zxid: database.last_zxid(),
             digest: database.snapshot_digest(),
             head,
-            waits_for_space: false,
+            blocks_txns: false,
         }
     }
 

@@ -312,9 +312,9 @@ pub struct SnapshotStart {
     pub digest: Option<SnapshotDigest>,
     /// The encoded sessions and ACL table.
     pub head: Vec<u8>,
-    /// Whether the file must be tried again until the disk has space, because the log does not lead to this database. No
-    /// txn is applied until the file is written.
-    pub waits_for_space: bool,
+    /// Whether a member logs and applies no txn until the file is written, because its log does not lead to this database. Such a
+    /// file is written at full speed, and tried again until the disk has space.
+    pub blocks_txns: bool,
 }
 
 /// The database that is left after the log was truncated.

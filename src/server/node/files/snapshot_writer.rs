@@ -12,10 +12,10 @@ use crate::database::pipeline::SharedDatabase;
 use crate::database::storage::Durable;
 use crate::database::storage::compression::Compression;
 use crate::database::storage::disk::is_full;
-use crate::database::storage::snapshot::Trailer;
-use crate::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
+use crate::database::storage::snapshot::{SnapshotWriter, Trailer};
+use crate::database::storage::snapshot_files::SnapshotFile;
 use crate::database::tree::WalkProgress;
-use crate::disk::{BackgroundPace, BackgroundSpeed, RealDisk};
+use crate::disk::{BackgroundPace, BackgroundSpeed, PieceSize, RealDisk};
 use crate::events::Event;
 use crate::metrics::{BasicSummary, Counter, Metrics};
 use crate::replication::peer::{Input, SnapshotStart};
@@ -83,7 +83,7 @@ impl SnapshotTask {
         let snapshot = database.begin_transfer(&mut head);
         let digest = database.snapshot_digest();
         drop(database);
-        let start = SnapshotStart { snapshot, zxid, digest, head, waits_for_space: false };
+        let start = SnapshotStart { snapshot, zxid, digest, head, blocks_txns: false };
         let written = self.write(&start, BackgroundSpeed::Normal);
         self.database.write().end_snapshot(snapshot);
         written
@@ -98,7 +98,7 @@ impl SnapshotTask {
         };
         let may_fit = &|| !self.metrics.disk_space.lacks_snapshot_room.load(Relaxed);
         let wait = SpaceWait { metrics: &self.metrics, event_loop, what: "a snapshot of its new database", may_fit };
-        wait.repeat(write, |error| start.waits_for_space && is_full(error))
+        wait.repeat(write, |error| start.blocks_txns && is_full(error))
     }
 
     /// Writes a snapshot and logs the result. Returns the proof that the file is complete and on stable storage, and its length
@@ -144,7 +144,9 @@ impl SnapshotTask {
                 || self.metrics.disk_space.snapshot_is_urgent(logged)
                 || self.metrics.files.missing.lock().is_some()
         };
-        write_snapshot(&*self.disk, &file, &mut |out| {
+        let piece_size = if start.blocks_txns { PieceSize::Large } else { PieceSize::Small };
+        self.disk.replace_snapshot(&file.name, piece_size, &mut |out| {
+            let mut out = SnapshotWriter::begin(out, file.compression)?;
             out.write_body(&start.head)?;
             let mut step = Vec::with_capacity(STEP_BYTES * 2);
             let mut written = 0;
@@ -152,7 +154,7 @@ impl SnapshotTask {
                 step.clear();
                 let database = self.database.read();
                 let progress = database.continue_snapshot(start.snapshot, STEP_BYTES, &mut step);
-                let is_awaited = database.snapshot_is_awaited();
+                let is_awaited = start.blocks_txns || database.snapshot_is_awaited();
                 // Txns must not wait for the disk.
                 drop(database);
                 out.write_body(&step)?;
@@ -160,7 +162,7 @@ impl SnapshotTask {
                 match progress {
                     WalkProgress::More if is_awaited || is_urgent(written) => {}
                     WalkProgress::More => thread::sleep(pace.rest_after(step.len(), Instant::now())),
-                    WalkProgress::Done => return Ok(trailer),
+                    WalkProgress::Done => return out.finish(&trailer).map(drop),
                     WalkProgress::Lost => {
                         return Err(io::Error::other("the database was replaced, or has changed too much meanwhile"));
                     }

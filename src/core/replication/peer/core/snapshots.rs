@@ -73,7 +73,7 @@ impl Snapshots {
             zxid: database.last_zxid(),
             digest: database.snapshot_digest(),
             head,
-            waits_for_space: false,
+            blocks_txns: false,
         })
     }
 
@@ -87,7 +87,7 @@ impl Snapshots {
             zxid: database.last_zxid(),
             digest: database.snapshot_digest(),
             head,
-            waits_for_space: false,
+            blocks_txns: false,
         }
     }
 
@@ -132,7 +132,7 @@ impl Core {
     /// replace, and with it the service.
     fn begin_installing(&mut self) -> Option<SnapshotId> {
         let start = self.snapshots.begin_file_walk(&mut self.database.write())?;
-        Some(self.write_file(SnapshotStart { waits_for_space: self.members.membership.is_some(), ..start }))
+        Some(self.write_file(SnapshotStart { blocks_txns: self.members.membership.is_some(), ..start }))
     }
 
     fn write_file(&mut self, start: SnapshotStart) -> SnapshotId {
