@@ -64,13 +64,23 @@ fn each_path_gets_its_net_change_in_order() {
         "+/a/new +/a/new/x =/a/new =/a/set =/a/set -/a/again +/a/again -/a/old/x -/a/old +/a/brief -/a/brief +/ab",
     );
     let (events, is_incomplete) = replay(server, client, since, "/a");
-    let expected = "created /a/new, created /a/new/x, changed /a/set, deleted /a/again, created /a/again, deleted /a/old/x, deleted /a/old, deleted /a/brief";
+    let expected = "created /a/new, created /a/new/x, changed /a/new, changed /a/set, deleted /a/again, created /a/again, deleted /a/old/x, deleted /a/old, deleted /a/brief";
     assert_eq!((&*events.join(", "), is_incomplete), (expected, false));
     let single = client.set_watches(server, since, [&[], &[], &[], &["/a", "/a/old", "/a/never", "/a/same"], &[]]);
     assert_eq!(single, ["deleted /a/old", "children /a"]);
     assert_eq!(replay(server, client, now, "/"), (vec![], false));
     server.reload(|settings| settings.watches_catch_up = false);
     assert_eq!(replay(server, client, since, "/"), (vec![], false));
+}
+
+#[test]
+fn a_write_after_a_creation_is_replayed_too_and_does_not_count_against_the_limit() {
+    let (server, client) = &mut with_client();
+    let since = change(server, "+/a");
+    change(server, &(0..10_000).map(|number| format!("+/a/{number} =/a/{number} ")).collect::<String>());
+    let (events, is_incomplete) = replay(server, client, since, "/a");
+    assert_eq!(events[..2], ["created /a/0", "changed /a/0"]);
+    assert_eq!((events.len(), is_incomplete), (20_000, false));
 }
 
 #[test]

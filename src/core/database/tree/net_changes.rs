@@ -14,8 +14,8 @@ use crate::wire::ids::Zxid;
 use crate::wire::path;
 use crate::wire::proto::{EventType, SetWatches};
 
-/// Limits on the events for one request.
-const EVENTS_MAX: usize = 10_000;
+/// Limits on the changes for one request. A creation and the last write after it are one change with two events.
+const CHANGES_MAX: usize = 10_000;
 const PATH_BYTES_MAX: usize = 1 << 20;
 /// The same for the paths that the client may not see.
 const HIDDEN_BYTES_MAX: usize = 16 << 20;
@@ -209,9 +209,10 @@ impl<'a> ChangeSearch<'a> {
     fn finish(mut self, mut may_see: impl FnMut(&MissedEvent<'a>) -> bool) -> NetChanges<'a> {
         self.found.sort_unstable_by_key(|change| Reverse((change.last, change.znode, change.event as u8)));
         self.found.dedup_by_key(|change| (change.znode, change.event));
-        let (mut events, mut bytes, mut hidden_bytes) = (Vec::new(), 0, 0);
-        for FoundChange { zxid, znode, event, .. } in self.found {
-            if events.len() == EVENTS_MAX || bytes > PATH_BYTES_MAX || hidden_bytes > HIDDEN_BYTES_MAX {
+        let mut events = Vec::new();
+        let (mut changes, mut bytes, mut hidden_bytes) = (0, 0, 0);
+        for FoundChange { last, zxid, znode, event } in self.found {
+            if changes == CHANGES_MAX || bytes > PATH_BYTES_MAX || hidden_bytes > HIDDEN_BYTES_MAX {
                 self.is_complete = false;
                 break;
             }
@@ -220,12 +221,21 @@ impl<'a> ChangeSearch<'a> {
                 ChangedZnode::Existing(id) => self.tree.znode(id).path().into(),
             };
             let missed = MissedEvent { zxid: Zxid(zxid), event, path, znode };
-            if may_see(&missed) {
-                bytes += missed.path.len();
-                events.push(missed);
-            } else {
+            if !may_see(&missed) {
                 hidden_bytes += missed.path.len();
+                continue;
             }
+            changes += 1;
+            bytes += missed.path.len();
+            // The client may have had the creation as a live event, and then takes it for a duplicate.
+            if event == EventType::Created && last > zxid {
+                let path = missed.path.clone();
+                let written = MissedEvent { zxid: Zxid(last), event: EventType::DataChanged, path, znode };
+                if may_see(&written) {
+                    events.push(written);
+                }
+            }
+            events.push(missed);
         }
         events.sort_unstable_by_key(|missed| (missed.zxid, missed.znode, missed.event as u8));
         NetChanges { events, is_complete: self.is_complete }

@@ -310,12 +310,14 @@ func lastChanges(changes timeline, watches *watchTable) map[string]change {
 	return last
 }
 
-// isToldOf is true if the last of these events about the same thing agrees with the change. A creation stands for later writes.
+// isToldOf is true if the last of these events about the same thing agrees with the change.
+// A creation stands for a write in the same multi.
 func isToldOf(records []*Record, c change) (isTold bool) {
 	for _, r := range records {
 		isAboutList := r.Mode == eventChildrenChanged
 		if r.Op == opEvent && r.Zxid > 0 && r.Path == c.path && isAboutList == (c.event == eventChildrenChanged) {
-			isTold = r.Mode == c.event || r.Mode == eventCreated && c.event == eventDataChanged
+			isCreatedWithIt := r.Mode == eventCreated && c.event == eventDataChanged && r.Zxid == c.txn.zxid
+			isTold = r.Mode == c.event || isCreatedWithIt
 		}
 	}
 	return isTold
