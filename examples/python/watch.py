@@ -21,7 +21,8 @@ zk.start()
 # zk.get(path, watch) reports one change only, and none after the session has expired.
 @zk.DataWatch("/example-config")
 def on_change(data, stat):
-    print("there is no /example-config" if stat is None else "/example-config is %s" % data.decode(), flush=True)
+    # A znode that was created without data has None.
+    print("there is no /example-config" if stat is None else "/example-config is %s" % (data or b"").decode(), flush=True)
 
 
 threading.Event().wait()

@@ -13,7 +13,7 @@ use crate::terminal::safe_text::Safe;
 use crate::terminal::shell_word::quoted;
 
 /// Names from Apache ZooKeeper and other programs, in lower case, each with the command that does the same.
-const OTHER_NAMES: [(&str, &str); 10] = [
+const OTHER_NAMES: [(&str, &str); 11] = [
     ("version", "zkd --version"),
     ("-version", "zkd --version"),
     ("help", "zkd --help"),
@@ -22,6 +22,7 @@ const OTHER_NAMES: [(&str, &str); 10] = [
     ("zkcli.sh", "zkd cli"),
     ("zkserver", "zkd server"),
     ("zkserver.sh", "zkd server"),
+    ("rm", "zkd cli delete"),
     // zkCli.sh had these two until Apache 3.5.
     ("rmr", "zkd cli deleteall"),
     ("ls2", "zkd cli ls -s"),
@@ -87,6 +88,9 @@ fn suggestion(commands: &[String]) -> String {
     // `zkd server start` needs a zoo.cfg, which a new user does not have.
     if commands.iter().any(|command| command == "zkd server start") {
         text += " Without a command, `zkd` runs a server in the foreground.";
+    }
+    if commands.iter().any(|command| command == "zkd server stop") {
+        text += " That is only for a server from `zkd server start`; stop any other with Ctrl-C or SIGTERM.";
     }
     text
 }
@@ -203,10 +207,14 @@ mod tests {
             ("set /a ", "`zkd cli set /a ''`?"),
             ("stat /a", "`zkd cli stat /a`?"),
             ("addauth digest ann:secret", "`zkd cli`?"),
+            ("rm /a", "`zkd cli delete`?"),
             ("version", "`zkd --version`?"),
             ("verison", "`zkd --version`?"),
             ("start", "`zkd server start`? Without a command, `zkd` runs a server in the foreground."),
-            ("stop", "`zkd server stop`?"),
+            (
+                "stop",
+                "`zkd server stop`? That is only for a server from `zkd server start`; stop any other with Ctrl-C or SIGTERM.",
+            ),
             ("staus", "`zkd status`?"),
             ("Status", "`zkd status`?"),
             ("stats", "`zkd status` or `zkd cli stat`?"),
