@@ -1,5 +1,7 @@
 //! Rights and certificates in ensembles from `zkd init`.
 
+use std::os::unix::fs::symlink;
+use std::process::Command;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI32};
 use std::time::Duration;
@@ -10,7 +12,8 @@ use x509_parser::pem::Pem;
 use zkd::client::{CreateMode, Watch};
 use zkd::wire::proto::ErrorCode;
 
-use crate::support::site::{Site, StopFlag, copy_files, said};
+use crate::support::hosts::{has_own_hosts, resolve_host_names};
+use crate::support::site::{SERVERS_MAX, Site, StopFlag, copy_files, said};
 use crate::support::{self, eventually};
 
 #[test]
@@ -118,5 +121,89 @@ fn all_certificates_are_renewed_under_load_without_a_lost_session() {
     for (path, session, acknowledged) in &writers {
         let (_, stat) = renewed.get_data(path, Watch::No).wait().expect("the ephemeral znode");
         assert!(stat.version >= acknowledged.load(Relaxed) && session.state().is_alive());
+    }
+}
+
+/// Runs a command that must fail, and returns what it prints.
+#[track_caller]
+fn refusal(site: &Site, line: &str) -> String {
+    let output = site.run_as("admin", line);
+    assert_eq!(output.status.code(), Some(1), "{line}: {}", said(&output));
+    said(&output)
+}
+
+/// Pastes the printed `zkd cert` commands into a shell, and copies the files that they name.
+fn apply_remedy(printed: &str) {
+    for line in printed.lines().filter(|line| line.starts_with("  zkd cert ")) {
+        let mut shell = Command::new("sh");
+        resolve_host_names(&mut shell);
+        shell.args(["-c", &format!("zkd() {{ \"$0\" \"$@\"; }}; {line}"), support::binary()]).env("ZKD_TIMEOUT", "20s");
+        let output = shell.output().expect("sh runs");
+        assert!(output.status.success() && !said(&output).contains("zkd member"), "{line}: {}", said(&output));
+        copy_files(&said(&output));
+    }
+}
+
+#[test]
+fn a_directory_with_other_ids_than_the_members_is_not_trusted_until_it_is_corrected() {
+    let site = Site::start("");
+    let [one, two, three] = [1, 2, 3].map(|id| site.host(id).name());
+    let [client, quorum, election, admin] = [0, 1, 2, 3].map(|kind| site.client_address(1).port() + kind * SERVERS_MAX);
+    site.succeed(&format!(
+        "init 1={one} 3={two} 4={three} --output new --install-dir installed --data-dir data --alt-name 4=extra.invalid \
+         --client-port {client} --quorum-port {quorum} --election-port {election} --admin-port {admin}"
+    ));
+    // The servers trust the new directory, as after a change of the CAs.
+    for file in ["ca/server-ca.pem", "ca/server-ca.key", "clients/admin/client.pem"] {
+        fs::copy(site.path("zkd-ensemble").join(file), site.path("new").join(file)).expect("copied");
+    }
+    let fault = format!("Server 3 is on {three}, but this directory calls it server 4.");
+    let renewed = site.succeed("cert --dir new renew");
+    assert!(renewed.contains(&fault) && renewed.contains(": 1, 3, 4, clients/admin."), "{renewed}");
+    let list = site.succeed("cert --dir new list");
+    assert!(list.contains(&fault) && list.contains("server 4: "), "{list}");
+    for id in [3, 4] {
+        assert!(refusal(&site, &format!("cert --dir new reinstall {id}")).contains(&fault));
+    }
+    site.succeed("cert --dir new reinstall 1");
+
+    apply_remedy(&refusal(&site, "cert --dir new check --wait 0"));
+    site.install("cert --dir new renew 1");
+    assert_eq!(site.succeed("cert --dir new check --wait 120").matches("current").count(), 6);
+    assert!(site.succeed("cert --dir new list").contains("extra.invalid"));
+    assert!(!site.succeed("cert --dir new reinstall 3").contains("does not match"));
+    let config = fs::read_to_string(site.path("new/3/zoo.cfg")).expect("read");
+    assert!(config.contains(&format!("secureClientPort={}\n", client + 2)), "{config}");
+}
+
+#[test]
+fn a_forgotten_member_is_named_until_it_is_back_or_replaced() {
+    let mut site = Site::start("");
+    site.succeed("cert forget 3");
+    let fault = format!("Server 3 is on {}, but it is not in this directory", site.host(3).name());
+    let printed = refusal(&site, "cert check");
+    assert!(printed.contains(&fault) && site.install("cert renew").contains(&fault), "{printed}");
+    assert!(refusal(&site, &format!("cert server {}", site.host(3).name())).contains("is the address of server 3"));
+    apply_remedy(&printed);
+    assert_eq!(site.succeed("cert check --wait 120").matches("current").count(), 6);
+
+    // The successor has the ID, but other ports, because the hosts of a test may share an address.
+    site.stop(3, Signal::TERM);
+    site.succeed("cert forget 3");
+    for directory in ["zkd-ensemble/3", "installed/3", "data/3"] {
+        fs::remove_dir_all(site.path(directory)).expect("removed");
+    }
+    let [quorum, election] = [1, 2].map(|kind| site.client_address(4).port() + kind * SERVERS_MAX);
+    let entry = format!("3={}:{quorum}:{election}", site.host(4).name());
+    let replace = format!("member replace 3 {entry}");
+    assert!(site.install(&format!("cert server {entry}")).contains(&replace));
+    assert!(refusal(&site, "cert check --wait 0").contains(&replace));
+    assert!(site.install("cert reinstall 3").contains(&replace));
+    // On one address, the successor would answer at the old client port, as if the old server still ran.
+    if has_own_hosts() {
+        symlink("3", site.path("installed/4")).expect("linked");
+        site.launch(4);
+        assert!(!site.succeed(&replace).contains("does not match"));
+        site.succeed("cert check --wait 120");
     }
 }

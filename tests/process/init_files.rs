@@ -11,6 +11,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::pem::Pem;
 use zkd::config::{Config, parse_properties};
 
+use crate::support::hosts::resolve_host_names;
 use crate::support::{binary, command};
 
 /// A working directory, in which `zkd init` writes `zkd-ensemble`.
@@ -29,6 +30,7 @@ impl Workplace {
     fn run_after(&self, setup: &str, line: &str) -> Output {
         let script = format!("{setup}; exec \"$0\" {line}");
         let mut shell = Command::new("sh");
+        resolve_host_names(&mut shell);
         shell.args(["-c", &script, binary()]).current_dir(self.0.path()).output().expect("sh runs")
     }
 
@@ -262,4 +264,27 @@ fn no_certificate_outlives_its_ca_and_an_extended_ca_verifies_old_ones() {
         let (ca, own) = (ca.parse_x509().expect("valid"), own.parse_x509().expect("valid"));
         assert!(own.issuer() == ca.subject() && own.verify_signature(Some(ca.public_key())).is_ok());
     }
+}
+
+#[test]
+fn a_member_may_have_any_name_in_its_certificate_and_other_ports() {
+    let place = Workplace::new();
+    place.succeed("init zk1 zk2 zk3 zk4 --alt-name zk2=two.invalid");
+    let record = place.read("ca/ensemble.toml");
+    let set_members = |third: &str| {
+        let entries = format!("'server.1=ZK1.:2888:3888', 'server.2=two.invalid:2888:3888', 'server.3={third}'");
+        fs::write(place.path("ca/ensemble.toml"), format!("{record}[running]\nentries = [{entries}]\n"))
+            .expect("written");
+    };
+    set_members("zk3:12888:13888:participant;2181");
+    for line in ["cert list", "cert reinstall zk1", "cert reinstall zk2", "cert reinstall zk3", "cert reinstall zk4"] {
+        assert!(!place.succeed(line).contains("does not match"), "{line}");
+    }
+    set_members("zk5:2888:3888:observer");
+    for host in ["zk3", "zk4"] {
+        place.refuse(&format!("cert reinstall {host}"), "Server 3 is on zk5, but this directory has it on zk3");
+    }
+    place.succeed("cert forget zk3");
+    assert!(place.succeed("cert server 3=zk6").contains("zkd member replace 3 3=zk6:2888:3888:participant\n"));
+    assert!(place.succeed("cert server zk7").contains("zkd member add 5=zk7:2888:3888\n"));
 }

@@ -16,9 +16,10 @@ use crate::terminal::{align, print_text};
 use crate::tools::deployment::authority::{IssuedCertificate, read_certificate};
 use crate::tools::deployment::directory::{CLIENT_CA, DAY_S, SERVER_CA, ca_file, read_inventory};
 use crate::tools::deployment::inventory::{CA_DIRECTORY, ServerRecord};
+use crate::tools::deployment::mismatch::{missing_members, report_missing_members};
 use crate::tools::deployment::names::{address, join};
 use crate::tools::deployment::running::{RunningEnsemble, tls_settings};
-use crate::tools::deployment::steps::show_expiry;
+use crate::tools::deployment::steps::{print_note, show_expiry};
 
 const WARNING_DAYS: i64 = EXPIRY_NOTICE_S / DAY_S;
 /// The exit status if a certificate expires within [`WARNING_DAYS`].
@@ -37,9 +38,9 @@ pub(super) fn list(root: &str) -> anyhow::Result<ExitCode> {
     for server in inventory.current_servers().cloned() {
         all.push((server.directory, format!("server {}: {}", server.id, server.names.join(", ")), server.certificate));
     }
-    for client in inventory.clients.into_iter().filter(|client| !client.revoked) {
+    for client in inventory.clients.iter().filter(|client| !client.revoked) {
         let identity = if client.super_user { "superuser".to_owned() } else { format!("x509:CN={}", client.name) };
-        all.push((client.directory(), identity, client.certificate));
+        all.push((client.directory(), identity, client.certificate.clone()));
     }
     let now = Timestamp::now().as_second();
     let is_soon = |expires: i64| expires < now + WARNING_DAYS * DAY_S;
@@ -54,6 +55,7 @@ pub(super) fn list(root: &str) -> anyhow::Result<ExitCode> {
         rows.push(vec![name, show_expiry(expires), left, serial, purpose]);
     }
     print_text(&align(&rows));
+    report_missing_members(&inventory, root);
     let Some(command) = advice else { return Ok(ExitCode::SUCCESS) };
     print_text(&format!("\nCertificates have expired, or expire within {WARNING_DAYS} days. Run `{command}`.\n"));
     Ok(ExitCode::from(EXPIRES_SOON))
@@ -61,8 +63,11 @@ pub(super) fn list(root: &str) -> anyhow::Result<ExitCode> {
 
 pub(super) fn check(root: &str, wait: Duration) -> anyhow::Result<ExitCode> {
     let mut inventory = read_inventory(root)?;
-    if inventory.has_removed_servers() {
-        inventory.running = RunningEnsemble::ask(root, &inventory).ok();
+    match RunningEnsemble::ask(root, &inventory) {
+        Ok(running) => inventory.running = Some(running),
+        Err(error) => print_note(&format!(
+            "cannot ask the ensemble ({error:#}), so this checks the members that were last known, and may miss others"
+        )),
     }
     let tls = ClientTls::new(&tls_settings(root, &inventory))?;
     let has_admin_server = !inventory
@@ -89,7 +94,9 @@ pub(super) fn check(root: &str, wait: Duration) -> anyhow::Result<ExitCode> {
         rows.push(vec![server.id.to_string(), address(&server.host, port), state]);
     }
     print_text(&align(&rows));
-    Ok(if is_current { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    report_missing_members(&inventory, root);
+    let is_complete = missing_members(&inventory).is_empty();
+    Ok(if is_current && is_complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// `None` if this port presents the server's latest certificate.

@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use self::revoke::RevokeArgs;
 use super::deployment::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, default_ca_lifetime, lifetime};
 use super::deployment::inventory::{CLIENTS_DIRECTORY, ClientRecord, Inventory, SUPER_PATTERN};
+use super::deployment::mismatch::{has_doubtful_id, report_missing_members};
 use super::deployment::names::{self, ServerRequest, join};
 use super::deployment::steps::{OperatorSteps, show_expiry, use_client};
 use super::deployment::templates::{CA_PEM, CLIENT_CAS_PEM, CLIENT_CFG, CLIENT_PEM, SERVER_PEM};
@@ -37,6 +38,9 @@ enum CertCommand {
         zkd cert client backup --superuser")]
     Client(CertClientArgs),
     /// Write the directory of a new member with the ensemble's current members and settings, and print how to add it.
+    ///
+    /// With the ID and the address of an existing member, this takes that member into the directory, and prints how to install its
+    /// new certificate.
     #[command(
         visible_alias = "member",
         after_help = "Examples:\n  zkd cert server zk4\n  zkd cert server 7=zk7 --observer"
@@ -66,9 +70,9 @@ enum CertCommand {
         3  One has expired, or expires within 30 days.")]
     List,
     /// Connect to each server, and check that it presents the certificate that was issued last.
-    #[command(
-        after_help = "Exit status:\n  0  All servers do.\n  1  One presents another certificate, or cannot be asked."
-    )]
+    #[command(after_help = "Exit status:\n  \
+        0  All servers do.\n  \
+        1  One presents another certificate or cannot be asked, or a member is not in the directory with its ID and host.")]
     Check {
         /// Keep trying for up to DURATION.
         #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = values::seconds_or_duration)]
@@ -226,26 +230,53 @@ fn add_server(mut ensemble: EnsembleDirectory, args: &CertServerArgs) -> anyhow:
     let inventory = &mut ensemble.inventory;
     let ids = inventory.add_servers(&requests, &root)?;
     inventory.add_alt_names(&args.alt_names, &ids)?;
+    let server = inventory.servers.last_mut().context("the new server is missing")?;
+    if let Some(id) = inventory.running.as_ref().and_then(|running| running.id_of(server)) {
+        ensure!(
+            id == server.id,
+            "{address} is the address of server {id}; write {id}={address} for that member, or first run `zkd member remove {id}`",
+            address = server.peer_address()
+        );
+        server.joins = false;
+        ensemble.update_clients();
+    }
     ensemble.write_servers(&ids)?;
     let inventory = ensemble.commit()?;
 
     let server = inventory.servers.last().context("the new server is missing")?;
+    let written = format!("Wrote {} for server {} on {}.", join(&root, &server.directory), server.id, server.host);
     let mut steps = OperatorSteps::default();
+    if inventory.is_member(server) {
+        replace_certificates(&mut steps, &inventory, &ids, &root, &[SERVER_PEM]);
+        let reinstall = format!("zkd cert reinstall {} --dir {}", server.id, quoted(&root));
+        return Ok(format!(
+            "{written} It is already a member.\n{}\nIf its host is empty, run `{reinstall}` instead.\n",
+            steps.text()
+        ));
+    }
     steps.install(&inventory, &ids, &root);
-    let entry = quoted(&format!("{}={}", server.id, server.peer_address()));
-    let add = format!("zkd member add {entry}{}", if server.observer { " --observer" } else { "" });
+    let replaced = inventory.member(server.id);
+    let title = match replaced {
+        Some(_) => "Stop the old server with this ID, and replace it. The members may refuse the new one until then:",
+        None => "Add it to the ensemble. The members may refuse it until then:",
+    };
     let admin = inventory.clients.iter().find(|client| client.super_user && !client.revoked);
     let login = admin.map(|admin| use_client(&join(&root, &admin.directory())));
-    steps
-        .add("Add it to the ensemble. The members may refuse it until then:", login.into_iter().chain([add]).collect());
+    steps.add(title, login.into_iter().chain([server.join_command(replaced.as_ref())]).collect());
     Ok(format!(
-        "Wrote {} for server {} on {}.\n{}\nThen add {} to the clients' connection strings.\n",
-        join(&root, &server.directory),
-        server.id,
-        server.host,
+        "{written}\n{}\nThen add {} to the clients' connection strings.\n",
         steps.text(),
         server.client_address()
     ))
+}
+
+/// Adds the steps that give running servers their new files.
+fn replace_certificates(steps: &mut OperatorSteps, inventory: &Inventory, ids: &[i64], root: &str, files: &[&str]) {
+    steps.replace(inventory, ids, root, files);
+    if !ids.is_empty() {
+        let title = "Servers load their files within about a second, without a restart. Check that they have:";
+        steps.add(title, vec![format!("zkd cert check --dir {}", quoted(root))]);
+    }
 }
 
 fn reinstall(mut ensemble: EnsembleDirectory, name: &str) -> anyhow::Result<String> {
@@ -254,18 +285,29 @@ fn reinstall(mut ensemble: EnsembleDirectory, name: &str) -> anyhow::Result<Stri
     let root = ensemble.root.clone();
     ensemble.follow_ensemble();
     ensemble.mark_founded();
+    let inventory = &ensemble.inventory;
+    report_missing_members(inventory, &root);
+    let server = inventory.servers_with(&ids).next().context("the server is missing")?;
+    ensure!(
+        !has_doubtful_id(inventory, server),
+        "nothing was written: the ensemble has no server {id} at {}; `zkd member list` shows its members",
+        server.peer_address()
+    );
+    let next = if inventory.is_member(server) {
+        "It gets its data from the leader".to_owned()
+    } else {
+        format!("It is not a member; to make it one, run `{}`", server.join_command(inventory.member(id).as_ref()))
+    };
     ensemble.complete_servers(&ids)?;
     let inventory = ensemble.commit()?;
     let mut steps = OperatorSteps::default();
     steps.install(&inventory, &ids, &root);
-    let is_member = inventory.running.as_ref().is_none_or(|running| running.has_member(id));
-    let next =
-        if is_member { "It gets its data from the leader" } else { "It is not a member; add it with `zkd member add`" };
     Ok(format!("Wrote the files of server {id}, with a new certificate.\n{}\n{next}.\n", steps.text()))
 }
 
 fn renew(mut ensemble: EnsembleDirectory, args: &CertRenewArgs) -> anyhow::Result<String> {
-    if ensemble.inventory.has_removed_servers() {
+    // Only the ensemble knows which servers "all" are.
+    if args.names.is_empty() {
         ensemble.follow_ensemble();
     }
     let (ids, clients) = select(&ensemble.inventory, &args.names)?;
@@ -281,6 +323,7 @@ fn renew(mut ensemble: EnsembleDirectory, args: &CertRenewArgs) -> anyhow::Resul
     ensemble.certify_clients(&clients)?;
     let ca_expiry = ensemble.ca_expiry();
     let inventory = ensemble.commit()?;
+    report_missing_members(&inventory, &root);
 
     let clients: Vec<_> = inventory.clients.iter().filter(|client| clients.contains(&client.name)).collect();
     let of_servers = inventory.servers_with(&ids).map(|server| (server.directory.clone(), &server.certificate));
@@ -298,11 +341,7 @@ fn renew(mut ensemble: EnsembleDirectory, args: &CertRenewArgs) -> anyhow::Resul
         text += &format!("The CAs expire on {new}. Replace all old copies of {CA_PEM}, which end on {old}.\n");
     }
     let mut steps = OperatorSteps::default();
-    steps.replace(&inventory, &ids, &root, &server_files);
-    if !ids.is_empty() {
-        let title = "Servers load their files within about a second, without a restart. Check that they have:";
-        steps.add(title, vec![format!("zkd cert check --dir {}", quoted(&root))]);
-    }
+    replace_certificates(&mut steps, &inventory, &ids, &root, &server_files);
     let copies = clients.iter().flat_map(|client| {
         let written = join(&root, &client.directory());
         let place = if client.install_dir == written { String::new() } else { format!(", in {}", client.install_dir) };
@@ -315,7 +354,14 @@ fn renew(mut ensemble: EnsembleDirectory, args: &CertRenewArgs) -> anyhow::Resul
 
 fn forget(mut ensemble: EnsembleDirectory, name: &str) -> anyhow::Result<String> {
     let (ids, clients) = select(&ensemble.inventory, &[name.to_owned()])?;
-    let Inventory { servers, clients: all_clients, .. } = &mut ensemble.inventory;
+    let Inventory { servers, clients: all_clients, running, .. } = &mut ensemble.inventory;
+    // The operator says that this server is gone. A member that merely has its ID is not.
+    if let Some(running) = running
+        && let Some(server) = servers.iter().find(|server| ids.contains(&server.id))
+        && let Some(id) = running.id_of(server)
+    {
+        running.entries.retain(|entry| !entry.starts_with(&format!("server.{id}=")));
+    }
     let mut gone: Vec<_> = servers
         .extract_if(.., |server| ids.contains(&server.id))
         .map(|server| (server.directory, server.certificate))
@@ -327,10 +373,7 @@ fn forget(mut ensemble: EnsembleDirectory, name: &str) -> anyhow::Result<String>
     };
     ensure!(!servers.is_empty(), "{name:?} is the last server");
     let directory = join(&ensemble.root, directory);
-    if let [id] = *ids {
-        if let Some(running) = &mut ensemble.inventory.running {
-            running.entries.retain(|entry| !entry.starts_with(&format!("server.{id}=")));
-        }
+    if !ids.is_empty() {
         ensemble.update_clients();
     }
     ensemble.commit()?;

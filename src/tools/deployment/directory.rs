@@ -176,9 +176,16 @@ impl EnsembleDirectory {
         self.update_clients();
     }
 
-    /// Writes the directories of new servers that are in the inventory already.
+    /// Writes the directories of servers that have just been added to the inventory.
     pub(crate) fn write_servers(&mut self, ids: &[i64]) -> anyhow::Result<()> {
-        self.inventory.servers_with(ids).try_for_each(|server| self.files.new_directory(&server.directory))?;
+        for server in self.inventory.servers_with(ids) {
+            if !self.inventory.is_member(server) {
+                self.files.new_directory(&server.directory)?;
+            } else if join(&self.root, &server.directory) != server.install_dir {
+                // A forgotten record may have left this directory behind, with the zoo.cfg of another server.
+                self.files.secret(&server.directory, "zoo.cfg", Zeroizing::new(zoo_cfg(&self.inventory, server)));
+            }
+        }
         self.complete_servers(ids)
     }
 

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::authority::{IssuedCertificate, operator_names};
 use super::names::{self, ServerRequest, THIS_MACHINE, join, machine};
 use super::running::RunningEnsemble;
+use crate::config::{ServerRole, ServerSpec};
+use crate::terminal::shell_word::quoted;
 
 pub(crate) const FORMAT: u32 = 1;
 pub(crate) const SUPER_PATTERN: &str = "X509AuthenticationProvider.superUserPattern";
@@ -89,6 +91,18 @@ impl ServerRecord {
     /// Its `server.N` line.
     pub(crate) fn entry(&self, is_observer: bool) -> String {
         format!("server.{}={}{}", self.id, self.peer_address(), if is_observer { ":observer" } else { "" })
+    }
+
+    /// The command that makes it a member, in place of the one that has its ID, if any.
+    pub(crate) fn join_command(&self, replaced: Option<&ServerSpec>) -> String {
+        let mut entry = format!("{}={}", self.id, self.peer_address());
+        // `zkd member replace` does not guess whether an observer's successor should vote.
+        if !self.observer && replaced.is_some_and(|old| old.role == ServerRole::Observer) {
+            entry += ":participant";
+        }
+        let action = replaced.map_or_else(|| "add".to_owned(), |old| format!("replace {}", old.id));
+        let option = if self.observer { " --observer" } else { "" };
+        format!("zkd member {action} {}{option}", quoted(&entry))
     }
 
     pub(crate) fn client_address(&self) -> String {
@@ -323,13 +337,27 @@ impl Inventory {
 
     /// The servers, without those that the ensemble has removed.
     pub(crate) fn current_servers(&self) -> impl Iterator<Item = &ServerRecord> {
-        let is_member = |id| self.running.as_ref().is_none_or(|running| running.has_member(id));
-        self.servers.iter().filter(move |server| server.joins || is_member(server.id))
+        self.servers.iter().filter(|server| match &self.running {
+            // A record whose ID or address alone is a member's is wrong, but its server may well be running.
+            Some(running) => server.joins || running.has_member(server.id) || running.id_of(server).is_some(),
+            None => true,
+        })
     }
 
-    /// Whether the ensemble had removed a server when it was last asked. It may have been added again from another machine.
-    pub(crate) fn has_removed_servers(&self) -> bool {
-        self.current_servers().count() < self.servers.len()
+    /// The member that had this ID when the ensemble was last asked.
+    pub(crate) fn member(&self, id: i64) -> Option<ServerSpec> {
+        self.running.as_ref()?.members().find(|member| member.id == id)
+    }
+
+    /// Whether the ensemble had this server, with its ID, when it was last asked.
+    pub(crate) fn is_member(&self, server: &ServerRecord) -> bool {
+        self.running.as_ref().is_some_and(|running| running.has_server(server))
+    }
+
+    /// The names that `--alt-name` has given to this server alone.
+    pub(crate) fn own_alt_names<'a>(&'a self, server: &'a ServerRecord) -> impl Iterator<Item = &'a String> {
+        let is_shared = |name: &String| self.alt_names.contains(name) || LOOPBACK_NAMES.contains(&name.as_str());
+        server.names.iter().filter(move |name| **name != server.host && !is_shared(name))
     }
 
     pub(crate) fn connection_string(&self) -> String {

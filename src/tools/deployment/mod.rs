@@ -4,6 +4,7 @@
 pub(super) mod authority;
 pub(super) mod directory;
 pub(super) mod inventory;
+pub(super) mod mismatch;
 pub(super) mod names;
 pub(super) mod running;
 pub(super) mod staging;

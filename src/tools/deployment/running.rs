@@ -8,13 +8,15 @@ use serde::{Deserialize, Serialize};
 
 use super::directory::{EnsembleDirectory, SERVER_CA, ca_file, read_inventory};
 use super::inventory::{Inventory, ServerRecord};
+use super::mismatch::report_missing_members;
+use super::names;
 use super::steps::print_note;
 use super::templates::CLIENT_PEM;
 use crate::client::Security;
 use crate::client::admin::Connector;
 use crate::client::api::{ListMembers, ListSettings, ListedSetting};
 use crate::client::overview::{Level, Targets};
-use crate::config::TlsSettings;
+use crate::config::{ServerAddress, ServerSpec, TlsSettings};
 use crate::security::ClientTls;
 use crate::tools::connect_args::store;
 use crate::tools::remote::Remote;
@@ -50,10 +52,32 @@ impl RunningEnsemble {
         })
     }
 
-    /// A new server may have the ID of the member that it will replace.
+    pub(crate) fn members(&self) -> impl Iterator<Item = ServerSpec> {
+        self.entries.iter().filter_map(|entry| {
+            let (id, value) = entry.strip_prefix("server.")?.split_once('=')?;
+            ServerSpec::parse(id.parse().ok()?, value)
+        })
+    }
+
+    /// The ID of the member that this server is, which need not be the one in its record.
+    pub(crate) fn id_of(&self, server: &ServerRecord) -> Option<i64> {
+        let has_port = |address: &ServerAddress| address.quorum_port == server.ports.quorum;
+        let host = |address: &ServerAddress| names::host(&address.host).unwrap_or_default();
+        let is_exact = |address: &ServerAddress| host(address) == server.host && has_port(address);
+        if let Some(member) = self.members().find(|member| member.addresses.iter().any(is_exact)) {
+            return Some(member.id);
+        }
+        // An entry may have any name in the certificate, and a member may have changed its ports. But a new server with other
+        // ports is not the member whose ID it has: it will replace that member.
+        let is_own =
+            |address: &ServerAddress| server.names.contains(&host(address)) && (has_port(address) || !server.joins);
+        let member = self.members().find(|member| member.id == server.id)?;
+        member.addresses.iter().any(is_own).then_some(member.id)
+    }
+
+    /// Whether this server is a member, with the ID in its record.
     pub(crate) fn has_server(&self, server: &ServerRecord) -> bool {
-        let has_entry = self.entries.iter().any(|entry| entry.starts_with(&server.entry(false)));
-        has_entry || !server.joins && self.has_member(server.id)
+        self.id_of(server) == Some(server.id)
     }
 
     pub(crate) fn has_member(&self, id: i64) -> bool {
@@ -71,8 +95,9 @@ pub(crate) fn update_directory(client_file: &Path) {
         directory.follow_ensemble();
         directory.commit()
     });
-    if let Err(error) = updated {
-        print_note(&format!("the files in {} are out of date: {error:#}", root.display()));
+    match updated {
+        Ok(inventory) => report_missing_members(&inventory, &root.to_string_lossy()),
+        Err(error) => print_note(&format!("the files in {} are out of date: {error:#}", root.display())),
     }
 }
 

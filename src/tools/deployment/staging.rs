@@ -52,12 +52,18 @@ impl StagedFiles {
     }
 
     pub(crate) fn secret(&mut self, directory: &str, name: &str, text: Zeroizing<String>) {
-        self.files.push(StagedFile { path: Path::new(directory).join(name), text, mode: SECRET_MODE });
+        self.stage(StagedFile { path: Path::new(directory).join(name), text, mode: SECRET_MODE });
     }
 
     pub(crate) fn public(&mut self, directory: &str, name: &str, text: &str) {
         let text = Zeroizing::new(text.to_owned());
-        self.files.push(StagedFile { path: Path::new(directory).join(name), text, mode: PUBLIC_MODE });
+        self.stage(StagedFile { path: Path::new(directory).join(name), text, mode: PUBLIC_MODE });
+    }
+
+    /// A later text for the same path takes the place of the earlier one.
+    fn stage(&mut self, file: StagedFile) {
+        self.files.retain(|earlier| earlier.path != file.path);
+        self.files.push(file);
     }
 
     pub(crate) fn commit(self) -> anyhow::Result<()> {

@@ -1,6 +1,7 @@
 /* Makes a process behave as if it ran on a host of its own, without root and without a name server. hosts.rs preloads it.
  *
- * - The name 127-1-2-3.localhost resolves to 127.1.2.3, and that address back to the name. Names below .invalid do not exist.
+ * - The name 127-1-2-3.localhost resolves to 127.1.2.3, and that address back to the name. Names below .invalid do not exist,
+ *   and neither do the hosts of the manual's examples: zk1, zk2 and so on.
  * - If TEST_HOST_ADDRESS is set, connections come from that address, and not from 127.0.0.1. It also takes the place of
  *   "all addresses" and of 127.0.0.1 itself. */
 #define _GNU_SOURCE
@@ -86,6 +87,8 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
         snprintf(address, sizeof address, "127.%u.%u.%u", second, third, fourth);
         name = address;
     } else if (name != NULL && strstr(name, ".invalid") != NULL) {
+        return EAI_NONAME;
+    } else if (name != NULL && sscanf(name, "zk%hhu%n", &second, &end) == 1 && name[end] == '\0') {
         return EAI_NONAME;
     }
     return NEXT(getaddrinfo)(name, service, hints, found);
