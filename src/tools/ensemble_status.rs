@@ -92,8 +92,12 @@ fn row(member: &Member) -> [String; 9] {
     let none = || "-".to_owned();
     let id = member.id.map_or_else(none, |id| id.to_string());
     let Some(info) = &member.info else {
-        let role = if member.absence == Absence::NotAsked { "unknown" } else { "no answer" }.to_owned();
-        return [id, member.address.clone(), role, none(), none(), none(), none(), none(), none()];
+        let role = match member.absence {
+            Absence::Down | Absence::Silent => "no answer",
+            Absence::NotAsked => "unknown",
+            Absence::WrongId => "wrong myid",
+        };
+        return [id, member.address.clone(), role.to_owned(), none(), none(), none(), none(), none(), none()];
     };
     let known = info.uptime_seconds > 0 || info.disk_total_bytes.is_some();
     [

@@ -207,3 +207,23 @@ fn a_forgotten_member_is_named_until_it_is_back_or_replaced() {
         site.succeed("cert check --wait 120");
     }
 }
+
+#[test]
+fn status_names_a_server_with_the_myid_of_another_member() {
+    // On one address, it could not open the ports of that member.
+    if !has_own_hosts() {
+        return;
+    }
+    let mut site = Site::start("--setting quorumListenOnAllIPs=true");
+    site.stop(3, Signal::TERM);
+    fs::remove_dir_all(site.path("data/3/version-2")).expect("removed");
+    fs::write(site.path("data/3/myid"), "2\n").expect("written");
+    site.launch(3);
+    let line = format!("status {},{}", site.client_endpoint(1), site.client_endpoint(3));
+    let text = eventually("status names it", || {
+        let output = site.run_as("admin", &line);
+        let is_named = said(&output).contains("Server 3 answers with the myid 2,");
+        (is_named && output.status.code() == Some(4)).then(|| said(&output))
+    });
+    assert!(text.contains(&site.client_endpoint(2)) && !text.contains("zkd recover"), "{text}");
+}

@@ -49,6 +49,9 @@ pub enum NoResponse {
     /// The response is from another member than the one that was meant.
     #[error("server {0} is at its address")]
     OtherServer(i64),
+    /// The response has the id of a member that is another server.
+    #[error("answers with the myid {0}, which belongs to another server; stop it, and correct its myid")]
+    WrongId(i64),
     /// Any other failure, as a message.
     #[error("{0}")]
     Other(String),

@@ -35,16 +35,24 @@ struct Asked {
     votes: Option<bool>,
     /// Its response, or the reason why there is none.
     answer: Result<Reached, NoResponse>,
+    /// The response that came from this member's own host and port, but with the id of another member.
+    stranger: Option<MemberInfo>,
     ended: Instant,
 }
 
 impl Asked {
     fn new(routes: Vec<Route>, id: Option<i64>, answer: Result<Reached, NoResponse>) -> Self {
-        Self { routes, id, named: false, is_guess: false, votes: None, answer, ended: Instant::now() }
+        Self { routes, id, named: false, is_guess: false, votes: None, answer, stranger: None, ended: Instant::now() }
     }
 
     fn info(&self) -> Option<&MemberInfo> {
         self.answer.as_ref().ok().map(|reached| &reached.info)
+    }
+
+    /// Whether it was asked where the other members expect this one.
+    fn is_at(&self, member: &KnownMember) -> bool {
+        let place = self.routes.first().map(Route::place);
+        self.id == Some(member.id) && stated_routes(member).iter().any(|route| Some(route.place()) == place)
     }
 }
 
@@ -68,7 +76,8 @@ pub async fn collect_around(connector: &Connector, own: MemberInfo) -> Overview 
 
 async fn complete(connector: &Connector, mut asked: Vec<Asked>, configured: &[KnownMember]) -> Overview {
     let mut known = configured.to_vec();
-    // A second round is needed if the first source was a file, or a server that has missed a membership change.
+    // A second round is needed if the first source was a file, or a server that has missed a membership change, or if an id has
+    // come into doubt.
     for _ in 0..2 {
         let source = best_source(&asked);
         if let Some(Asked { answer: Ok(reached), .. }) = source {
@@ -76,13 +85,15 @@ async fn complete(connector: &Connector, mut asked: Vec<Asked>, configured: &[Kn
         }
         let Some(from) = source.or_else(|| asked.first()).cloned() else { break };
         let is_asked = |one: &Asked, member: &KnownMember| {
+            let is_accepted = one.answer.is_ok() && (one.is_at(member) || !is_in_doubt(member.id, &asked));
             one.id == Some(member.id)
-                && (one.answer.is_ok() || stated_routes(member).iter().all(|route| one.routes.contains(route)))
+                && (is_accepted || stated_routes(member).iter().all(|route| one.routes.contains(route)))
         };
         let missing = known.iter().filter(|member| !asked.iter().any(|one| is_asked(one, member)));
         let found = join_all(missing.map(|member| find(connector, member, &from))).await;
         asked.extend(found);
     }
+    reject_wrong_ids(&mut asked, &known);
     identify(&mut asked).await;
     let mut asked = combine(asked);
     replace_failed_guesses(&mut asked, &known);
@@ -92,6 +103,48 @@ async fn complete(connector: &Connector, mut asked: Vec<Asked>, configured: &[Kn
         member.behind = lag;
     }
     Overview { verdict: judge_named(&members, &known), members, known }
+}
+
+/// Whether a server that has answered with this id may not be that member. Usually it is, at whatever address the user has
+/// reached it, and asking the member's own address as well would cost a timeout behind a NAT.
+fn is_in_doubt(id: i64, asked: &[Asked]) -> bool {
+    let is_outside_quorum = |info: &MemberInfo| info.id == Some(id) && !info.role.has_quorum();
+    let is_misplaced = |info: &MemberInfo| info.id == Some(id);
+    asked.iter().any(|one| one.info().is_some_and(is_outside_quorum) || one.stranger.as_ref().is_some_and(is_misplaced))
+}
+
+/// Discards the responses of servers that have another member's id, so that they neither hide that member nor speak for it.
+fn reject_wrong_ids(asked: &mut [Asked], known: &[KnownMember]) {
+    let wrong_ids: Vec<_> = asked.iter().map(|one| wrong_id(one, asked, known)).collect();
+    for (one, wrong_id) in asked.iter_mut().zip(wrong_ids) {
+        let Some(id) = wrong_id else { continue };
+        if one.id == Some(id) {
+            one.id = None;
+        }
+        one.answer = Err(NoResponse::WrongId(id));
+    }
+}
+
+/// The id with which this server has answered, if that is known to be another server's.
+fn wrong_id(one: &Asked, all: &[Asked], known: &[KnownMember]) -> Option<i64> {
+    let info = one.info().or(one.stranger.as_ref())?;
+    let member = known.iter().find(|member| Some(member.id) == info.id)?;
+    let mut at_own_address = all.iter().filter(|other| other.is_at(member));
+    if let Some(real) = at_own_address.clone().find_map(Asked::info) {
+        return are_two_processes(real, info).then_some(member.id);
+    }
+    // Silence at the member's address proves nothing alone: the user may reach it through a forwarded port.
+    let is_absent = at_own_address.any(|other| {
+        matches!(other.answer, Err(NoResponse::Refused | NoResponse::Late(_) | NoResponse::Unreachable(_)))
+    });
+    let mut strangers = all.iter().filter_map(|other| other.stranger.as_ref());
+    let is_misplaced = strangers.any(|stranger| stranger.id == info.id && !are_two_processes(stranger, info));
+    (is_absent && is_misplaced).then_some(member.id)
+}
+
+/// Whether two responses are known to come from different processes. Each process draws the name of its socket at random.
+fn are_two_processes(one: &MemberInfo, other: &MemberInfo) -> bool {
+    one.host_socket != other.host_socket || one.ports != other.ports
 }
 
 /// The server whose list of members is the most recent.
@@ -110,10 +163,14 @@ async fn ask_any(connector: &Connector, mut routes: Vec<Route>, path: &str, expe
     };
     let mut attempts: FuturesUnordered<_> = routes.clone().into_iter().enumerate().map(attempt).collect();
     let mut failures = BTreeMap::new();
+    let mut stranger = None;
     while let Some((at, answer)) = attempts.next().await {
         let why = match answer {
             Ok(reached) => match (reached.info.id, expected) {
-                (Some(id), Some(expected)) if id != expected => NoResponse::OtherServer(id),
+                (Some(id), Some(expected)) if id != expected => {
+                    stranger = Some(reached.info);
+                    NoResponse::OtherServer(id)
+                }
                 (id, _) => {
                     routes.swap(0, at);
                     return Asked::new(routes, id.or(expected), Ok(reached));
@@ -131,7 +188,7 @@ async fn ask_any(connector: &Connector, mut routes: Vec<Route>, path: &str, expe
         NoResponse::NeedsTls | NoResponse::OtherServer(_) => 4,
         _ => 2,
     });
-    Asked::new(routes, expected, Err(why.unwrap_or_else(unknown_port)))
+    Asked { stranger, ..Asked::new(routes, expected, Err(why.unwrap_or_else(unknown_port))) }
 }
 
 fn unknown_port() -> NoResponse {
@@ -146,7 +203,10 @@ async fn find(connector: &Connector, member: &KnownMember, from: &Asked) -> Aske
         // The kind of port that has worked for one member probably works for the others.
         let by_admin = matches!(&from.answer, Ok(Reached { client: None, .. }));
         stated.sort_by_key(|route| matches!(route, Route::Admin(_)) != by_admin);
-        return ask_any(connector, stated, "", Some(member.id)).await;
+        // A loopback address that another machine has announced leads to a server on this one.
+        let may_mislead = !is_loopback(&member.host) && stated.iter().any(|route| is_loopback(route.place().0));
+        let asked = ask_any(connector, stated, "", Some(member.id)).await;
+        return if may_mislead { Asked { stranger: None, ..asked } } else { asked };
     }
     let port = from.routes.iter().find(|route| !matches!(route, Route::Admin(_))).or_else(|| from.routes.first());
     let is_secure = matches!(port, Some(Route::Client { secure: true, .. }));
@@ -167,7 +227,7 @@ async fn find(connector: &Connector, member: &KnownMember, from: &Asked) -> Aske
     if let Err(why @ (NoResponse::Refused | NoResponse::Late(_) | NoResponse::Unreachable(_))) = &asked.answer {
         asked.answer = Err(NoResponse::Other(format!("{why} at {}, but its port is a guess", asked.routes[0])));
     }
-    Asked { is_guess: true, ..asked }
+    Asked { is_guess: true, stranger: None, ..asked }
 }
 
 /// The ports of a member as the others know them.
@@ -247,12 +307,13 @@ async fn addresses(host: &str) -> Vec<IpAddr> {
 
 /// One entry for each member, by id, then servers that belong to no ensemble.
 fn combine(asked: Vec<Asked>) -> Vec<Asked> {
+    let standing = |one: &Asked| one.info().map(|info| info.role.has_quorum());
     let mut by_id = BTreeMap::<_, Asked>::new();
     let mut others: Vec<Asked> = Vec::new();
     for one in asked {
         match one.id.map(|id| (id, by_id.get_mut(&id))) {
-            // The same member can have been asked twice. A response replaces an error.
-            Some((_, Some(before))) if before.answer.is_err() && one.answer.is_ok() => {
+            // The same member can have been asked twice. A response replaces an error, and one from within a quorum any other.
+            Some((_, Some(before))) if standing(before) < standing(&one) => {
                 *before = Asked { named: before.named || one.named, ..one };
             }
             Some((_, Some(before))) => before.named |= one.named,
@@ -316,6 +377,7 @@ async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> M
         Ok(_) => (None, Absence::default()),
         Err(why @ (NoResponse::Refused | NoResponse::Loading)) => (Some(why.to_string()), Absence::Down),
         Err(why @ (NoResponse::Late(_) | NoResponse::Unreachable(_))) => (Some(why.to_string()), Absence::Silent),
+        Err(why @ NoResponse::WrongId(_)) => (Some(why.to_string()), Absence::WrongId),
         Err(why) => (Some(why.to_string()), Absence::NotAsked),
     };
     let (info, client, admin) = answer.map_or((None, None, None), |one| (Some(one.info), one.client, one.admin));
@@ -382,6 +444,9 @@ const fn behind(zxid: u64, most: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
     use super::*;
 
     fn asked(id: Option<i64>, host: &str, answers: bool) -> Asked {
@@ -441,6 +506,102 @@ mod tests {
         identify(&mut all).await;
         let seen: Vec<_> = combine(all).iter().map(|member| (member.id, member.named)).collect();
         assert_eq!(seen, [(Some(1), true), (Some(2), false)]);
+    }
+
+    /// Three members on this host, of which the first leads, and a fourth port that belongs to none.
+    struct Mocks {
+        listeners: Vec<Option<TcpListener>>,
+        addresses: Vec<String>,
+    }
+
+    impl Mocks {
+        async fn new() -> Self {
+            let mut mocks = Self { listeners: Vec::new(), addresses: Vec::new() };
+            for _ in 0..4 {
+                let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+                mocks.addresses.push(listener.local_addr().expect("an address").to_string());
+                mocks.listeners.push(Some(listener));
+            }
+            mocks.serve(1, 1, Mode::Leader, "first");
+            mocks
+        }
+
+        /// Answers at the port with this number, as the process with this name.
+        fn serve(&mut self, port: usize, id: i64, role: Mode, process: &str) {
+            let known = |(id, address): (i64, &String)| KnownMember {
+                id,
+                host: "127.0.0.1".to_owned(),
+                client_address: Some(address.clone()),
+                voter: true,
+                ..KnownMember::default()
+            };
+            let members = (1..=3).zip(&self.addresses).map(known).collect();
+            let host_socket = Some(process.to_owned());
+            let info = MemberInfo { role, serves: role.has_quorum(), members, host_socket, ..MemberInfo::default() };
+            let mut response = serde_json::to_value(info).expect("JSON");
+            response["id"] = id.into();
+            let listener = self.listeners[port - 1].take().expect("an unused port");
+            tokio::spawn(async move {
+                while let Ok((mut socket, _)) = listener.accept().await {
+                    socket.read_exact(&mut [0; 5]).await.expect("a word");
+                    socket.write_all(response.to_string().as_bytes()).await.expect("sent");
+                }
+            });
+        }
+
+        /// Closes the ports that nobody serves, and names these.
+        async fn collect(&mut self, ports: &[usize]) -> Overview {
+            self.listeners.clear();
+            let mut targets = Targets::default();
+            for port in ports {
+                targets.add(&self.addresses[port - 1]).expect("an address");
+            }
+            collect(&Connector { timeout: Some(Duration::from_secs(60)), ..Connector::default() }, &targets).await
+        }
+    }
+
+    fn wrong_ids(overview: &Overview) -> Vec<Option<i64>> {
+        overview.members.iter().filter(|one| one.absence == Absence::WrongId).map(|one| one.id).collect()
+    }
+
+    #[tokio::test]
+    async fn a_server_with_the_id_of_another_member_is_named_and_hides_nobody() {
+        for is_real_one_up in [true, false] {
+            let mut mocks = Mocks::new().await;
+            if is_real_one_up {
+                mocks.serve(2, 2, Mode::Follower, "second");
+            }
+            mocks.serve(3, 2, Mode::Looking, "third");
+            for named in [&[1][..], &[3], &[1, 3], &[3, 2, 1]] {
+                let overview = mocks.collect(named).await;
+                let text = &overview.verdict.text;
+                assert_eq!((overview.members.len(), wrong_ids(&overview)), (3, vec![Some(3)]), "{named:?}: {text}");
+                assert_eq!(overview.member(2).map(Member::serves), Some(is_real_one_up), "{named:?}: {text}");
+                assert!(text.contains("Server 3 answers with the myid 2,"), "{named:?}: {text}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_copy_of_a_member_is_told_from_another_address_of_that_member() {
+        for (process, expected) in [("copy", vec![None]), ("third", vec![])] {
+            let mut mocks = Mocks::new().await;
+            mocks.serve(2, 2, Mode::Follower, "second");
+            mocks.serve(3, 3, Mode::Looking, "third");
+            mocks.serve(4, 3, Mode::Looking, process);
+            let overview = mocks.collect(&[4]).await;
+            assert_eq!(wrong_ids(&overview), expected, "{}", overview.verdict.text);
+            assert_eq!(overview.verdict.text.contains("answers with the myid 3"), process == "copy");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_member_that_answers_only_at_a_forwarded_port_keeps_its_id() {
+        let mut mocks = Mocks::new().await;
+        mocks.serve(2, 2, Mode::Follower, "second");
+        mocks.serve(4, 3, Mode::Looking, "third");
+        let overview = mocks.collect(&[4]).await;
+        assert!(overview.members.iter().all(|member| member.info.is_some()), "{}", overview.verdict.text);
     }
 
     #[test]

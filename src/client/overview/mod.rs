@@ -184,6 +184,8 @@ pub enum Absence {
     Silent,
     /// Nothing: its address is unknown, or the settings for TLS do not fit.
     NotAsked,
+    /// A server runs there, but with the `myid` of another member.
+    WrongId,
 }
 
 /// The response to the four-letter word and the command `info`.

@@ -147,7 +147,7 @@ pub(super) fn assess_named(all: &[Member], known: &[KnownMember]) -> Assessment 
     let is_known = |id| known.iter().any(|member| member.id == id);
     let all_answer = known.iter().all(|known| all.iter().any(|one| one.id == Some(known.id) && one.info.is_some()));
     let is_outsider = |one: &Member| match (one.id, &one.info) {
-        _ if known.is_empty() => false,
+        _ if known.is_empty() || one.absence == Absence::WrongId => false,
         // A leader can outlast its entry in the static configuration.
         (Some(id), info) => !is_known(id) && info.as_ref().is_none_or(|info| info.role != Mode::Leader),
         (None, info) => info.is_none() && all_answer,
@@ -301,6 +301,7 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<Finding> {
             }
             Absence::NotAsked => (Warning, format!("cannot be asked from here ({why})")),
             Absence::Down | Absence::Silent => (Failure, format!("does not answer ({why})")),
+            Absence::WrongId => (Failure, why.to_owned()),
         };
         return vec![Finding::of_member(member, Subject::Service, severity, &text)];
     };

@@ -80,6 +80,6 @@ fn state(member: Option<&Member>, is_following: bool) -> &str {
         Some((None, Absence::Silent)) => "not responding",
         _ if is_following => "connected",
         Some((None, Absence::Down)) => "down",
-        Some((None, Absence::NotAsked)) | None => "unknown",
+        Some((None, Absence::NotAsked | Absence::WrongId)) | None => "unknown",
     }
 }
