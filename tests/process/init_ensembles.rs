@@ -227,3 +227,17 @@ fn status_names_a_server_with_the_myid_of_another_member() {
     });
     assert!(text.contains(&site.client_endpoint(2)) && !text.contains("zkd recover"), "{text}");
 }
+
+#[test]
+fn the_wait_of_a_rolling_restart_fails_while_a_member_would_restart_with_a_bad_certificate() {
+    let site = Site::start("");
+    let own = site.path("installed/1/server.pem");
+    // The superuser's certificate is valid for no host.
+    fs::copy(site.client_file("admin").with_file_name("client.pem"), &own).expect("copied");
+    let notice = "but would after a restart";
+    eventually(notice, || said(&site.run_as("admin", "status")).contains(notice).then_some(()));
+    let output = site.run_as("admin", "status --wait 0 --only-members");
+    assert!(output.status.code() == Some(3) && !said(&output).contains("Healthy"), "{}", said(&output));
+    fs::copy(site.path("zkd-ensemble/1/server.pem"), &own).expect("copied");
+    eventually("the warning ends", || (!said(&site.run_as("admin", "status")).contains("certificate")).then_some(()));
+}

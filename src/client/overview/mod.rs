@@ -262,6 +262,7 @@ pub struct MemberInfo {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warnings_without_paths: Option<Vec<String>>,
     /// Like `warnings`, but they leave the verdict's level alone: the remedy may be a rolling restart, which waits for that.
+    /// The exception are those about certificates that a restart would make worse, which the verdict treats as warnings.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub notices: BTreeSet<String>,
     /// The settings that must be the same on all members.

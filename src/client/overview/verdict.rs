@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::enforcement::silent_gaps;
-use super::findings::{Finding, Severity, Subject};
+use super::findings::{Finding, Severity, Subject, endangers_restart};
 use super::{Absence, KnownMember, LastBackup, Member, MemberInfo, differing_settings};
 use crate::config::{ServerRole, ServerSpec};
 use crate::operations::health::failures_tolerated;
@@ -173,7 +173,7 @@ fn notices(members: &[Member]) -> Vec<Finding> {
         if let Some(id) = leader.and_then(|leader| other_ensemble(info, leader)) {
             say(Subject::Data, &format!("has the data of another ensemble, {id}"));
         }
-        for notice in &info.notices {
+        for notice in info.notices.iter().filter(|notice| !endangers_restart(notice)) {
             say(Subject::of_warning(notice), notice);
         }
     }
@@ -328,7 +328,8 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<Finding> {
     if info.draining {
         say(Subject::Service, Warning, "is draining; `zkd member drain` says whether it may be stopped");
     }
-    for warning in &info.warnings {
+    let dangers = info.notices.iter().filter(|notice| endangers_restart(notice));
+    for warning in info.warnings.iter().chain(dangers) {
         say(Subject::of_warning(warning), Warning, warning);
     }
     if info.disk_full && !info.lacks_inodes {
@@ -518,6 +519,26 @@ mod tests {
         let findings = assess(&members, true).findings;
         let subjects: Vec<_> = findings.iter().map(|finding| (finding.member, finding.subject)).collect();
         assert_eq!(subjects, [(Some(1), Subject::Lag), (Some(3), Subject::Flush), (Some(3), Subject::Disk)]);
+    }
+
+    #[test]
+    fn a_notice_degrades_the_ensemble_only_if_a_restart_would_do_harm() {
+        use crate::metrics::Warning;
+        for (notice, level) in [
+            (Warning::RefusesNewCertificate { reason: "wrong host".to_owned() }, Level::Degraded),
+            (Warning::KeepsOldCertificate, Level::Degraded),
+            (Warning::DistrustsOwnCertificate, Level::Degraded),
+            (Warning::CertificateExpires { seconds_left: 60 }, Level::Healthy),
+            (Warning::CannotSaveMembers { reason: "read-only".to_owned() }, Level::Healthy),
+            (Warning::ReplicatesToNonMembers { learners: Vec::new() }, Level::Healthy),
+            (Warning::IgnoresSecurityKey, Level::Healthy),
+        ] {
+            let text = notice.text(|_| false);
+            let mut members = ensemble(["follower", "leader", "follower"]);
+            members[0].info.as_mut().unwrap().notices.insert(text.clone());
+            let verdict = judge_named(&members, &[]);
+            assert_eq!((verdict.level, verdict.text.matches(&text).count()), (level, 1), "{}", verdict.text);
+        }
     }
 
     #[test]
