@@ -58,3 +58,19 @@ impl Overview {
         sentences
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_does_not_report_a_setting_does_not_differ() {
+        let enforcing = |value: &str| Values::from([("enforce.auth.enabled".to_owned(), value.to_owned())]);
+        let (on, off, older) = (enforcing("true"), enforcing("false"), Values::new());
+        assert_eq!(differences([(1, &on), (2, &older)].into_iter(), true), [""; 0]);
+        assert_eq!(
+            differences([(1, &on), (2, &older), (3, &off)].into_iter(), true),
+            ["The setting enforce.auth.enabled differs: true on server 1; false on server 3."]
+        );
+    }
+}

@@ -12,7 +12,7 @@ impl Config {
     /// The texts that anybody may see, by key.
     #[must_use]
     pub fn settings_to_match(&self) -> BTreeMap<&'static str, String> {
-        self.texts_to_match(|by| matches!(by, MatchBy::Value | MatchBy::Limit))
+        self.texts_to_match(|by| matches!(by, MatchBy::Value | MatchBy::Limit | MatchBy::Admission))
     }
 
     /// The texts that are only for operators, by key.
@@ -30,12 +30,21 @@ impl Config {
                 fingerprint(written.flat_map(|(_, text)| items(text)).collect())
             }
             (MatchBy::Limit, Some(number)) if number.starts_with(['0', '-']) => "none".to_owned(),
+            (MatchBy::Admission, Some(names)) => sorted_list(&names),
             (_, value) => value.unwrap_or_else(|| "none".to_owned()),
         };
         Key::all()
             .filter_map(|key| Some((key.name(), text(key, key.must_match.filter(|by| is_wanted(*by))?))))
             .collect()
     }
+}
+
+/// An empty list has the text of a key that is not set.
+fn sorted_list(text: &str) -> String {
+    let mut names = list(text);
+    names.sort_unstable();
+    names.dedup();
+    if names.is_empty() { "none".to_owned() } else { names.join(",") }
 }
 
 fn fingerprint(mut items: Vec<String>) -> String {

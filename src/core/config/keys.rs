@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use super::row::{InApache, KeyField, SettingGroup};
+use super::row::{InApache, KeyField, MatchBy, SettingGroup};
 use super::values::{Expected, Remark, ValueText, most_similar};
 use super::{
     Config, ConfigError, DynamicConfig, Key, KeyDefault, NoteLevel, Secret, Setting, SettingSource, ValueContext,
@@ -104,10 +104,13 @@ impl Key {
         names
     }
 
-    /// Whether it concerns the whole ensemble: it must match, or can be shared.
+    /// Whether a member lists it among the ensemble's settings: it must match, or can be shared.
+    ///
+    /// A new member's file loses such a key if the leader does not list it. A leader of 0.4.0 lists no key of
+    /// [`MatchBy::Admission`], so these are left out: the new member would admit everybody.
     #[must_use]
     pub const fn is_for_ensemble(&self) -> bool {
-        self.is_shared || self.must_match.is_some()
+        self.is_shared || !matches!(self.must_match, None | Some(MatchBy::Admission))
     }
 
     /// Whether it is `server.N`, `group.G` or `weight.N`.

@@ -98,6 +98,9 @@ pub enum MatchBy {
     Value,
     /// Like `Value`, but 0 and negative numbers are `none`.
     Limit,
+    /// Like `Value`, but a list is sorted. For settings that decide who gets in, which anybody can find out by connecting.
+    /// Releases up to 0.4.0 do not report them.
+    Admission,
     /// Like `Value`, but only for operators: it would tell an intruder what goes unchecked.
     Safeguard,
     /// A hash of the items that this function finds in the value as written. Only for operators: it allows guessing a password.

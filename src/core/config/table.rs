@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::ProtectionKind::{Operators, Password, Quotas, Revocations, Rules, SessionSecret};
 use super::comparison::whole;
 use super::row::InApache::{BareProperty, File};
-use super::row::MatchBy::{Fingerprint, Limit, Safeguard, Value};
+use super::row::MatchBy::{Admission, Fingerprint, Limit, Safeguard, Value};
 use super::row::{GroupRows, Row, SettingGroup, key, named, no_key, optional, prefixed, section, settings, unset};
 use super::values::*;
 use super::*;
@@ -169,9 +169,9 @@ settings! {
         /// Checks the ACL of a write locally, before forwarding it to the leader.
         eager_acl_check: bool = key("enableEagerACLCheck", "false", flag);
         /// Enables the `digest` scheme.
-        digest_auth: bool = key("DigestAuthenticationProvider.enabled", "true", flag);
+        digest_auth: bool = key("DigestAuthenticationProvider.enabled", "true", flag).must_match(Admission);
         /// Hash algorithm of the `digest` scheme.
-        digest_algorithm: DigestAlgorithm = key("DigestAuthenticationProvider.digestAlg", "SHA1", hash::algorithm);
+        digest_algorithm: DigestAlgorithm = key("DigestAuthenticationProvider.digestAlg", "SHA1", hash::algorithm).must_match(Admission);
         /// Credentials of the superuser: `super:` followed by the hash.
         super_digest: Option<String> =
             optional(SharedSettings::SUPER_DIGEST, "", client_name::super_digest).protection(Password).secret().must_match(Fingerprint(whole));
@@ -186,9 +186,10 @@ settings! {
         /// Comma-separated names that clients may present with the `ensemble` scheme.
         ensemble_names: Option<Vec<String>> = optional("ensembleAuthName", "any name", |v| Ok(list(v.text)));
         /// Rejects all requests from clients that have not authenticated with one of `enforce.auth.schemes`.
-        enforce_auth: bool = key("enforce.auth.enabled", "false", flag);
+        enforce_auth: bool = key("enforce.auth.enabled", "false", flag).must_match(Admission);
         /// List of the schemes that satisfy `enforce.auth.enabled`.
-        enforce_auth_schemes: Vec<String> = unset("enforce.auth.schemes", "", |v| Ok(names(v, str::to_ascii_lowercase)));
+        enforce_auth_schemes: Vec<String> =
+            unset("enforce.auth.schemes", "", |v| Ok(names(v, str::to_ascii_lowercase))).must_match(Admission);
         /// SASL settings.
         sasl: SaslConfig = section();
         /// Settings for Kerberos.
@@ -420,9 +421,9 @@ settings! {
         /// The credentials that clients may use; `None` if that section is missing.
         logins: Option<AcceptedLogins> = no_key();
         /// Rejects all requests from clients that have not authenticated with SASL.
-        required: bool = key("sessionRequireClientSASLAuth", "false", flag);
+        required: bool = key("sessionRequireClientSASLAuth", "false", flag).must_match(Admission);
         /// Keeps a connection open, unauthenticated, after SASL authentication fails.
-        allow_failed: bool = key("allowSaslFailedClients", "false", flag);
+        allow_failed: bool = key("allowSaslFailedClients", "false", flag).must_match(Admission);
         /// A SASL user with superuser rights. Each user needs a key of its own.
         super_users: BTreeMap<String, String> =
             named("superUser", client_name::sasl_super).or("superUser.N").protection(Operators).must_match(Fingerprint(whole));
@@ -443,7 +444,7 @@ settings! {
         /// Authenticates this server when it connects to another server.
         learner_required: bool = key("quorum.auth.learnerRequireSasl", "false", flag).file_only();
         /// Rejects servers that do not authenticate.
-        server_required: bool = key("quorum.auth.serverRequireSasl", "false", flag).file_only();
+        server_required: bool = key("quorum.auth.serverRequireSasl", "false", flag).file_only().must_match(Admission);
         /// JAAS section for outgoing connections.
         learner_section: String = key("quorum.auth.learner.saslLoginContext", "QuorumLearner", sasl::section_name).file_only();
         /// The login from that section.
@@ -518,7 +519,7 @@ settings! {
         /// Trust store [for incoming connections](key-stores.md#separate-stores-for-each-direction), instead of `ssl.trustStore`.
         server_trust_store: StoreConfig = prefixed("server.trustStore.", |_| true);
         /// Whether clients must present a certificate (mutual TLS): `need`, `want` or `none`.
-        client_auth: ClientAuth = key("clientAuth", "need", tls::client_auth);
+        client_auth: ClientAuth = key("clientAuth", "need", tls::client_auth).must_match(Admission);
         /// [Which name in a client's certificate is its `x509` ID](certificate-checks.md#identify-clients-by-a-uri-or-a-dns-name):
         /// `subject`, `uri` or `dns`. There is no such key with `ssl.quorum.`.
         client_identity: ClientIdentity = key("clientIdentity", "subject", ClientIdentity::parse).zkd().must_match(Value);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zkd_core::config::Config;
+use zkd_core::config::{Config, Key};
 
 use super::config;
 
@@ -58,4 +58,26 @@ fn other_values_have_the_texts_of_0_3_0() {
          admin.operators=129948792 audit.enable=true sessionSecret=900224806 skipACL=no superUser=4171026725",
     );
     assert_reports(&config("skipACL=yes\nssl.clientIdentity=dns"), "ssl.clientIdentity=dns", "skipACL=yes");
+}
+
+#[test]
+fn settings_that_decide_who_gets_in_are_compared_by_their_meaning() {
+    let texts = |lines: &str| Config::valid_part("zoo.cfg", lines, &[]).settings_to_match();
+    for line in [
+        "enforce.auth.enabled=true",
+        "enforce.auth.schemes=digest",
+        "sessionRequireClientSASLAuth=true",
+        "allowSaslFailedClients=true",
+        "DigestAuthenticationProvider.enabled=false",
+        "DigestAuthenticationProvider.digestAlg=SHA-256",
+        "quorum.auth.serverRequireSasl=true",
+        "ssl.clientAuth=none",
+        "ssl.quorum.clientAuth=want",
+    ] {
+        assert_ne!(texts(line), texts(""), "{line}");
+        let (key, _) = line.split_once('=').expect("a setting");
+        assert!(!Key::find(key).expect("known").is_for_ensemble(), "a new member must keep its line of {key}");
+    }
+    assert_eq!(texts("enforce.auth.schemes=sasl, Digest"), texts("zookeeper.enforce.auth.schemes=digest,sasl"));
+    assert_eq!(texts("enforce.auth.enabled=FALSE\nenforce.auth.schemes=\nssl.clientAuth=NEED"), texts(""));
 }

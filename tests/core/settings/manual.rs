@@ -48,7 +48,7 @@ fn table(topic: &str) -> String {
 }
 
 fn generated(name: &str) -> String {
-    let is_open = |by| matches!(by, MatchBy::Value | MatchBy::Limit);
+    let is_open = |by| matches!(by, MatchBy::Value | MatchBy::Limit | MatchBy::Admission);
     match name {
         "must match" => list(&Key::names_of(|key| key.must_match.is_some_and(is_open))),
         "must match, for operators" => list(&Key::names_of(|key| key.must_match.is_some_and(|by| !is_open(by)))),
