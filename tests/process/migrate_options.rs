@@ -165,6 +165,22 @@ fn data_are_zkds_own_only_until_apache_has_written_to_them() {
 }
 
 #[test]
+fn an_emptied_server_is_ready_only_while_apache_runs() {
+    let mut host = Host::new("");
+    fs::remove_dir_all(host.path("data/version-2")).expect("removed");
+    fs::create_dir(host.path("data/version-2")).expect("created");
+    let stopped = host.check();
+    assert_problem(&stopped, "there is no snapshot or log");
+    assert!(stopped.to_string().contains(": valid, but there are no data to take over\n"), "{stopped}");
+    host.start(&[], &[]);
+    assert!(host.check().ready);
+    host.stop();
+    // A record from before a rollback does not make the empty directory zkd's.
+    host.write("data/version-2/lastLoggedZxid", "zxid=0x1\nepoch=0\n");
+    assert_problem(&host.check(), "");
+}
+
+#[test]
 fn another_programs_lock_on_the_data_is_no_sign_of_zkd() {
     let mut host = Host::new("");
     host.start(&[LOGIN], &[]);

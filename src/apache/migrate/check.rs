@@ -74,6 +74,16 @@ impl Takeover<'_> {
         let (config, is_valid) =
             load_all_that_is_valid(&self.file, &self.text, &self.overrides(), &system, &mut report);
         let tree = if is_valid { check_server(&config, &mut report) } else { TreeFindings::default() };
+        if self.subject == Subject::File && report.data.is_some() {
+            // This may be an emptied member, whose options nobody has seen.
+            report.lacks_data = true;
+            report.problems.push(format!(
+                "there is no snapshot or log in {}, and no server is seen running; if this is a member of an Apache \
+                 ensemble, start Apache and check again; otherwise correct dataDir and dataLogDir, or start zkd if there \
+                 are no data yet",
+                config.data_dir.join("version-2").display()
+            ));
+        }
         self.check_logins(&config, system, &mut report);
         let overrides = self.check_service(&config, &mut report);
         let mut release = None;

@@ -285,9 +285,11 @@ fn last_writer(snapshots: PathBuf, logs: PathBuf) -> Subject {
     else {
         return Subject::Apache;
     };
+    if logs.is_empty() && snapshots.is_empty() {
+        return Subject::File;
+    }
     match recorded.last {
         Some(last) if logs.iter().all(|log| log.zxid <= last.zxid) => Subject::StoppedZkd,
-        None if logs.is_empty() && snapshots.is_empty() => Subject::File,
         Some(_) | None => Subject::Apache,
     }
 }
