@@ -12,8 +12,10 @@ use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 use zkd::apache::migrate::{CheckArgs, MigrationReport, check, fix};
 use zkd::config::{Config, Key, SettingEffect, SettingOrigin};
+use zkd::database::auth::digest_id;
 
 use crate::migrate::sample;
+use crate::shared_settings::with_stored;
 use crate::support::Server;
 
 const LOGIN: &str = "-Dzookeeper.enforce.auth.schemes=digest";
@@ -162,6 +164,36 @@ fn data_are_zkds_own_only_until_apache_has_written_to_them() {
     let database = server.data_dir().join("version-2");
     fs::copy(database.join("log.1"), database.join("log.100")).expect("copied");
     assert_problem(&check(&args).expect("a report"), "its options are unknown");
+}
+
+#[test]
+fn shared_settings_from_before_a_rollback_are_compared_with_apaches_values() {
+    const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
+    let [second, fourth] = [digest_id(b"super:second"), digest_id(b"super:fourth")];
+    let mut server =
+        with_stored(&format!("{SUPER_DIGEST}={second}\nmaxClientCnxns=7\nmaxWatchesPerSession=9\n"), false);
+    server.stop();
+    let host_with = |lines: &str, digest: &str| {
+        let mut host = Host::new(&format!("dataDir={}\n{lines}\n", server.data_dir().display()));
+        host.set_mode(0o600);
+        host.start(&[&format!("-Dzookeeper.{SUPER_DIGEST}={digest}")], &[]);
+        host
+    };
+
+    let ignore = format!("sharedSettings.ignore=maxCnxns,{SUPER_DIGEST},maxClientCnxns");
+    let differing = host_with("sharedSettings=true\nsharedSettings.ignore=maxCnxns", &fourth).fix();
+    assert_problem(&differing, &format!("Apache's values: {SUPER_DIGEST}=(hidden), maxClientCnxns=7;"));
+    assert_problem(&differing, &format!("write {ignore} in the file"));
+    assert!(differing.warnings.concat().contains("zkd will: maxWatchesPerSession"), "{differing}");
+
+    for (lines, digest) in [
+        (format!("sharedSettings=true\n{ignore}"), &fourth),
+        ("sharedSettings=true\nmaxClientCnxns=7".to_owned(), &second),
+        (String::new(), &fourth),
+    ] {
+        let report = host_with(&lines, digest).fix();
+        assert!(report.ready, "{lines}: {report}");
+    }
 }
 
 #[test]

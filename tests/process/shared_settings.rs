@@ -36,7 +36,7 @@ fn run_on_host(server: &Server, line: &str) -> Result<String, String> {
 }
 
 /// Starts a server on data in which 0.3.0 has stored these settings, and perhaps let the superuser open their ACL.
-fn with_stored(text: &str, is_opened: bool) -> Server {
+pub(crate) fn with_stored(text: &str, is_opened: bool) -> Server {
     let (mut tree, seal) = (Tree::new(TreeOptions::default()), AclBytes::encode_list(&[SettingsZnode::ACL]));
     let mut apply = |op, txn| {
         tree.apply(

@@ -15,7 +15,7 @@ use super::fix::copies;
 use super::logins::{check_certificates, check_sasl};
 use super::report::{Detail, KeysByEffect, MigrationReport};
 use super::takeover::{Subject, Takeover};
-use super::{java_only, ports, rollback};
+use super::{java_only, ports, rollback, shared_settings};
 use crate::config::{Config, JavaProperties, SettingEffect, is_unknown_security_key, key_value};
 use crate::server::config_files::{load_with, read, read_logins, server_properties};
 
@@ -89,6 +89,9 @@ impl Takeover<'_> {
         let mut release = None;
         if self.subject == Subject::Apache {
             release = self.check_apache(&config, &tree, &mut report);
+            if self.knows_options() {
+                shared_settings::report(&config, &tree.shared, &mut report);
+            }
         }
         if let Some(problem) = release.and_then(ApacheRelease::refusal) {
             // Nothing else matters before that upgrade.

@@ -17,7 +17,6 @@ use crate::database::storage::epochs::{EpochFile, open_epochs, read_epoch};
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::recovery::{DatabaseOrigin, recover};
 use crate::database::storage::snapshot_files::list_snapshots;
-use crate::database::tree::SettingsZnode;
 use crate::database::tree::TreeOptions;
 use crate::disk::{OpenError, ReadOnlyDisk};
 use crate::metrics::{SettingsTrust, Warning};
@@ -28,6 +27,7 @@ use crate::wire::ids::SessionId;
 /// What other parts of the check need to know about the tree.
 #[derive(Default)]
 pub(super) struct TreeFindings {
+    /// The shared settings that a starting server would have, from the tree and from its own copy.
     pub(super) shared: SharedSettings,
     pub(super) unreadable: UnreadableZnodes,
 }
@@ -124,9 +124,8 @@ fn check_data(
                     resynchronize from them with an empty database";
         report.problems.push(text.to_owned());
     }
-    let shared = SharedSettings::parse(SettingsZnode::find(database.tree()).unwrap_or_default().data);
+    let shared = check_shared_settings(config, &disk, &database, report);
     report.notes.extend(config.with_shared(&shared).0.shared_doubts());
-    check_shared_settings(config, &disk, &database, report);
     let looks_like_ttl = |owner: u64| owner >> 56 == 0xff;
     if !config.extended_types && database.tree().ephemeral_sessions().any(|session| looks_like_ttl(session.0 as u64)) {
         let text = "the data contain TTL znodes, so the Apache server runs with extendedTypesEnabled=true; set it for zkd as well";
@@ -148,19 +147,27 @@ fn check_data(
     Ok(TreeFindings { shared, unreadable: UnreadableZnodes::of(database.tree()) })
 }
 
-/// Reports damaged shared settings as a starting server would find them.
-fn check_shared_settings(config: &Config, disk: &ReadOnlyDisk, database: &Database, report: &mut MigrationReport) {
+/// Returns the shared settings as a starting server would find them, and reports if they are damaged.
+fn check_shared_settings(
+    config: &Config,
+    disk: &ReadOnlyDisk,
+    database: &Database,
+    report: &mut MigrationReport,
+) -> SharedSettings {
     let copy = read_if_exists(disk, Dir::Snapshots, SavedSettings::FILE).ok().flatten();
-    let in_force =
-        SettingsInForce::new(copy.and_then(|file| SavedSettings::parse(&file))).follow(config, database.tree());
-    let Some(in_force) = in_force.filter(|_| config.sharing.is_enabled) else { return };
+    let at_start = SettingsInForce::new(copy.and_then(|file| SavedSettings::parse(&file)));
+    let in_force = at_start.follow(config, database.tree()).unwrap_or(at_start);
+    if !config.sharing.is_enabled {
+        return in_force.values;
+    }
     let trust = in_force.health(config).trust;
     let findings = match trust {
-        SettingsTrust::Intact => return,
+        SettingsTrust::Intact => return in_force.values,
         SettingsTrust::LastIntact | SettingsTrust::Salvaged => &mut report.notes,
         SettingsTrust::Lost => &mut report.problems,
     };
     findings.push(format!("when zkd starts, it {}", Warning::DamagedSettings { trust }.text(|_| true)));
+    in_force.values
 }
 
 /// Compares the size of the tree with the data limit, and returns that.

@@ -18,6 +18,7 @@ mod processes;
 mod report;
 mod rollback;
 mod service;
+mod shared_settings;
 mod shell_files;
 mod takeover;
 mod trial;

@@ -48,6 +48,9 @@ pub struct MigrationReport {
     /// Whether the only problem is that there are no data, as for a new server.
     #[serde(skip)]
     pub(super) lacks_data: bool,
+    /// Whether shared settings in the data would replace values that Apache has.
+    #[serde(skip)]
+    pub(super) has_other_shared_values: bool,
     #[serde(skip)]
     pub(super) detail: Detail,
 }

@@ -54,8 +54,10 @@ pub(super) fn run(args: &TrialArgs) -> anyhow::Result<TrialReport> {
     for finding in check.problems.iter().chain(&check.warnings) {
         print_error_line(format!("check: {}", SafeLines(finding)));
     }
-    let has_apaches_settings =
-        takeover.knows_options() && takeover.keys_of_other_file().is_empty() && takeover.comparison.is_overridable();
+    let has_apaches_settings = takeover.knows_options()
+        && takeover.keys_of_other_file().is_empty()
+        && takeover.comparison.is_overridable()
+        && !check.has_other_shared_values;
     ensure!(
         !args.observer.serves() || has_apaches_settings,
         "with --serve, the trial could admit clients that Apache refuses; solve the check's problems, and run it on the host of \
