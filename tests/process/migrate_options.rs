@@ -45,6 +45,12 @@ impl Host {
         fs::read_to_string(self.path(name)).expect("there")
     }
 
+    /// The lines of zoo.cfg with this text that are not comments.
+    fn lines_with(&self, text: &str) -> Vec<String> {
+        let file = self.read("zoo.cfg");
+        file.lines().filter(|line| line.contains(text) && !line.starts_with('#')).map(str::to_owned).collect()
+    }
+
     fn set_mode(&self, mode: u32) {
         fs::set_permissions(self.path("zoo.cfg"), fs::Permissions::from_mode(mode)).expect("its owner");
     }
@@ -284,6 +290,45 @@ fn a_relative_data_directory_is_the_one_in_apaches_directory_before_and_after_a_
         assert_eq!(report.data.as_ref().map(|data| PathBuf::from(&data.data_dir)), Some(host.path("data")), "{report}");
     }
     assert!(host.check().ready);
+    assert_eq!(host.lines_with("dataDir"), [format!("dataDir={}", host.path("data").display())]);
+}
+
+#[test]
+fn two_spellings_with_different_values_are_a_problem_that_a_fix_solves_as_apache_does() {
+    for (lines, kept) in [
+        ("snapCount=7\nzookeeper.snapCount=5\n", "snapCount=7"),
+        ("zookeeper.snapCount=5\nsnapCount=7\n", "snapCount=7"),
+    ] {
+        let mut host = Host::new(lines);
+        let unseen = fix(&CheckArgs { no_jvm_options: true, ..host.args("zoo.cfg") }).expect("a report");
+        assert_problem(&unseen, "two lines give one setting different values");
+        host.start(&[], &[]);
+        assert!(host.check().next.concat().ends_with(" --fix"), "{lines}");
+        assert!(host.fix().ready, "{lines}");
+        assert_eq!(host.lines_with("snapCount"), [kept]);
+    }
+
+    let mut host = Host::new("snapCount=7\nzookeeper.snapCount=7\n");
+    host.start(&[], &[]);
+    assert!(host.check().ready);
+
+    // As an earlier fix has left it.
+    let absolute = format!("dataDir={}", host.path("data").display());
+    host.write("zoo.cfg", &format!("dataDir=data\nclientPort=2181\nzookeeper.{absolute}\n"));
+    assert!(host.fix().ready);
+    assert_eq!(host.lines_with("dataDir"), [absolute]);
+}
+
+#[test]
+fn two_spellings_are_a_problem_after_the_migration_too() {
+    let mut server = Server::standalone("snapCount=7000\nzookeeper.snapCount=5000\n");
+    server.connect().create("/a", "").expect("created");
+    let args = CheckArgs { config: Some(server.config_file()), ..CheckArgs::default() };
+    let report = fix(&args).expect("a report");
+    assert_problem(&report, "zkd applies zookeeper.snapCount, and not snapCount");
+    assert!(report.fixed.is_empty(), "{report}");
+    server.stop();
+    assert!(server.log().contains("two lines give one setting different values"), "{}", server.log());
 }
 
 /// For each key, one of these is valid and not its default.

@@ -175,6 +175,7 @@ impl Takeover<'_> {
             }
         }
         self.comparison.report(apache, report);
+        report.problems.extend(Config::spelling_conflicts(&report.config, &self.text));
         if self.would_expose_secret() {
             let (guard, _) = self.guard_of_secrets();
             let why = if guard.is_dir() { " after a reconfiguration" } else { "" };

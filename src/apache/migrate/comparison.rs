@@ -34,6 +34,8 @@ pub(super) struct SettingsComparison {
     pub(super) others: Vec<SettingDifference>,
     /// The differences that `--fix` removes.
     pub(super) fixable: Vec<SettingDifference>,
+    /// Whether one of `fixable` is a problem.
+    pub(super) fix_solves_problem: bool,
     /// The keys of the changes that come from an option which only zkd's zkServer.sh applies.
     ignored_by_apache: Vec<String>,
 }
@@ -73,8 +75,15 @@ impl SettingsComparison {
         }
 
         let differences = view.differences(&zkds_settings);
-        let mut comparison =
-            Self { view, knowledge, changes: Vec::new(), others: Vec::new(), fixable: Vec::new(), ignored_by_apache };
+        let mut comparison = Self {
+            view,
+            knowledge,
+            changes: Vec::new(),
+            others: Vec::new(),
+            fixable: Vec::new(),
+            fix_solves_problem: false,
+            ignored_by_apache,
+        };
         for one in differences {
             let is_stated = stated.iter().any(|(key, _)| same_property(key, &one.key));
             let is_change = match knowledge {
@@ -87,10 +96,25 @@ impl SettingsComparison {
             };
             if (is_change || is_stated) && comparison.line_helps(&one) {
                 comparison.fixable.push(one.clone());
+                comparison.fix_solves_problem |= is_change;
             }
             if is_change { comparison.changes.push(one) } else { comparison.others.push(one) }
         }
+        // Otherwise only the operator knows which of two lines is meant.
+        if knowledge == Knowledge::Seen {
+            for one in comparison.view.conflicts() {
+                comparison.add_fix(one);
+            }
+        }
         Ok(comparison)
+    }
+
+    /// Lets `--fix` solve a problem of the file's lines, unless it already rewrites that setting.
+    fn add_fix(&mut self, one: SettingDifference) {
+        if !self.fixable.iter().any(|other| other.has_key_of(&one)) {
+            self.fixable.push(one);
+        }
+        self.fix_solves_problem = true;
     }
 
     /// No line outranks `--set` in zkd's service, and none says that a key without a default is not set.
@@ -190,7 +214,7 @@ pub(super) fn shown(key: &str, value: &str) -> String {
     format!("{key}={}", if has_secret(key, value) { HIDDEN.to_owned() } else { escaped_value(value) })
 }
 
-/// The line that `--fix` adds, without its secret.
+/// The line that `--fix` writes, without its secret.
 pub(super) fn line(one: &SettingDifference) -> Option<String> {
     Some(shown(&one.line_key(), one.line_value()?))
 }

@@ -52,7 +52,7 @@ pub(super) fn check_server(config: &Config, report: &mut MigrationReport) -> Tre
     report.same_everywhere =
         secrets.chain(config.texts_to_match(|by| !matches!(by, MatchBy::Fingerprint(_)))).collect();
     let notes = config.notes.iter().filter(|note| note.level == NoteLevel::Warning).map(|note| note.text.clone());
-    report.notes.extend(notes.filter(|text| !report.keys.ignored.contains(text)));
+    report.notes.extend(notes.filter(|text| !report.keys.ignored.contains(text) && !report.problems.contains(text)));
     check_data(&settings, config, report)
         .map_err(|problem| report.problems.push(format!("{problem:#}")))
         .unwrap_or_default()

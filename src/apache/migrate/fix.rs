@@ -1,4 +1,4 @@
-//! `--fix`: writes Apache's settings into zoo.cfg, in lines that only zkd reads.
+//! `--fix`: writes Apache's settings into zoo.cfg, without changing what Apache takes from it.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -43,7 +43,8 @@ impl Takeover<'_> {
         let mut steps = Vec::new();
         for one in &differences {
             steps.extend(one.lines.iter().map(|key| format!("made the line of {key} a comment")));
-            steps.extend(line(one).map(|line| format!("added {line}")));
+            let verb = if one.read_line.is_some() { "rewrote a line as" } else { "added" };
+            steps.extend(line(one).map(|line| format!("{verb} {line}")));
         }
         steps.push(format!("kept the old file as {}", copy.display()));
         Ok(steps)

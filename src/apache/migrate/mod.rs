@@ -53,7 +53,7 @@ enum MigrateCommand {
         #[command(flatten)]
         member: CheckArgs,
         /// First give zkd the missing settings, in lines that Apache ignores, and turn lines that only zkd would apply into comments.
-        /// The old file is kept as FILE.before-zkd.
+        /// Relative paths become absolute. The old file is kept as FILE.before-zkd.
         #[arg(long)]
         fix: bool,
     },

@@ -64,7 +64,7 @@ impl Takeover<'_> {
             check += " --no-jvm-options";
         }
         check += &self.stated_settings();
-        if !self.comparison.changes.is_empty() && !self.comparison.fixable.is_empty() {
+        if self.comparison.fix_solves_problem {
             check += " --fix";
         }
         steps.push(check);

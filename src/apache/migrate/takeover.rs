@@ -162,9 +162,16 @@ impl<'a> Takeover<'a> {
 
     /// The keys for which Apache would have other values with `other` than with this file.
     pub(super) fn keys_that_differ(&self, other: &str) -> Vec<String> {
-        let view = |text: &str| ApacheView::new("", text, &self.apache.jvm.properties());
+        let view = |text: &str| {
+            let mut view = ApacheView::new("", text, &self.apache.jvm.properties()).ok()?;
+            // `--fix` makes relative paths absolute, which changes nothing for Apache.
+            if let Some(directory) = &self.apache.directory {
+                view.resolve_paths(directory, true);
+            }
+            Some(view)
+        };
         match (view(&self.text), view(other)) {
-            (Ok(own), Ok(other)) => own.keys_that_differ(&other),
+            (Some(own), Some(other)) => own.keys_that_differ(&other),
             _ => vec!["all keys".to_owned()],
         }
     }

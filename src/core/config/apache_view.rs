@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use super::properties::LineEdit;
+use super::spellings::SpellingConflict;
 use super::values::Remark;
 use super::{
     Config, ConfigError, InApache, Key, KeyDefault, Secret, Setting, SettingSource, ValueContext, escaped_value,
@@ -22,8 +24,8 @@ const PATH_KEYS: [&str; 8] = [
 ];
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
-/// Apache copies a line into the property of its key, and so overwrites an option. It does not for this property.
-const WITHOUT_LINE: &str = "zookeeper.observer.syncEnabled";
+/// Apache copies a line into the property of its key, and so overwrites an option. It does not for this line.
+const WITHOUT_PROPERTY: &str = "syncEnabled";
 
 /// A zoo.cfg as Apache reads it.
 #[derive(Debug)]
@@ -62,7 +64,7 @@ impl AppliedOptions {
             let key = usual_name(&name);
             let same_key: Vec<_> = lines.iter().filter(|line| usual_name(&line.key) == key).collect();
             if let Some(last) = same_key.last() {
-                let is_overwritten = same_key.iter().any(|line| reads_line(&line.key)) && name != WITHOUT_LINE;
+                let is_overwritten = same_key.iter().any(|line| reads_line(&line.key) && line.key != WITHOUT_PROPERTY);
                 if is_overwritten || !reads_property(&name) {
                     continue;
                 }
@@ -96,6 +98,19 @@ pub struct SettingDifference {
     pub lines: Vec<String>,
     /// Whether zkd's value comes from its command line or environment.
     pub is_overridden: bool,
+    /// The last line of this setting that Apache reads. A fix keeps it, and adds no other.
+    pub read_line: Option<ReadLine>,
+}
+
+/// A line of zoo.cfg that both Apache and zkd read.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ReadLine {
+    /// Its key as written.
+    key: String,
+    /// Its number, from 1.
+    number: usize,
+    /// Whether it has the text of Apache's value. A relative path does not.
+    has_value: bool,
 }
 
 impl ApacheView {
@@ -123,7 +138,7 @@ impl ApacheView {
         for (name, value) in &last {
             let key = usual_name(name);
             match set.get(key) {
-                Some(line) if reads_property(name) && name != WITHOUT_LINE => {
+                Some(line) if reads_property(name) && line.key != WITHOUT_PROPERTY => {
                     let option = Setting::new(SettingSource::CommandLine, name, value);
                     if meaning(key, Some(line)) != meaning(key, Some(&option)) {
                         view.overwritten.push(name.clone());
@@ -163,10 +178,11 @@ impl ApacheView {
     }
 
     /// Makes relative paths absolute, for a server that may not run in Apache's working directory. Those in the file are left as
-    /// they are unless `in_file`.
+    /// they are unless `in_file`, or unless a line that only zkd reads overrides them: that line may be what finds the data.
     pub fn resolve_paths(&mut self, directory: &Path, in_file: bool) {
         for (key, setting) in &mut self.values {
-            let is_wanted = in_file || setting.place == SettingSource::CommandLine;
+            let has_other_line = self.lines.iter().any(|line| usual_name(&line.key) == key && !reads_line(&line.key));
+            let is_wanted = in_file || has_other_line || setting.place == SettingSource::CommandLine;
             if is_wanted && let Some(path) = absolute_path(key, &setting.value, directory) {
                 setting.value = path;
             }
@@ -180,17 +196,46 @@ impl ApacheView {
         let zkd: BTreeMap<_, _> = self.lines.iter().cloned().chain(overrides).map(|it| by_name(&it)).collect();
         let is_apaches = |name: &&String| Key::find(name).is_some_and(|key| key.in_apache != InApache::Absent);
         let names: BTreeSet<_> = zkd.keys().chain(self.values.keys()).filter(is_apaches).collect();
-        let difference = |name: &String| {
+        let mut differences = Vec::new();
+        for name in names {
             let (apache, own) = (self.values.get(name), zkd.get(name));
-            let lines = self.lines.iter().filter(|line| usual_name(&line.key) == name && !self.reads(line));
-            (meaning(name, apache) != meaning(name, own)).then(|| SettingDifference {
-                key: apache.map_or(name.as_str(), Setting::name).to_owned(),
-                apache: apache.map(|setting| Secret(setting.value.clone())),
-                lines: lines.map(|line| line.key.clone()).collect(),
-                is_overridden: own.is_some_and(|own| own.place == SettingSource::CommandLine),
-            })
-        };
-        names.into_iter().filter_map(difference).collect()
+            if meaning(name, apache) != meaning(name, own) {
+                let is_overridden = own.is_some_and(|own| own.place == SettingSource::CommandLine);
+                differences.push(SettingDifference { is_overridden, ..self.difference(name, apache) });
+            }
+        }
+        differences
+    }
+
+    /// The settings with conflicting lines of which Apache ignores one, each with Apache's value.
+    #[must_use]
+    pub fn conflicts(&self) -> Vec<SettingDifference> {
+        let names: BTreeSet<_> = SpellingConflict::all(&self.lines).iter().map(|it| usual_name(&it.last.key)).collect();
+        let is_apaches = |name: &&str| Key::find(name).is_some_and(|key| key.in_apache != InApache::Absent);
+        let conflicts = names.into_iter().filter(is_apaches).map(|name| self.difference(name, self.values.get(name)));
+        conflicts.filter(|one| !one.lines.is_empty()).collect()
+    }
+
+    /// What the file needs so that its only line for `name` has the `wanted` value.
+    fn difference(&self, name: &str, wanted: Option<&Setting>) -> SettingDifference {
+        let mut ignored = Vec::new();
+        let mut read_line = None;
+        for line in self.lines.iter().filter(|line| usual_name(&line.key) == name) {
+            match line.place {
+                SettingSource::Line(_, number) if self.reads(line) => {
+                    let has_value = wanted.is_some_and(|wanted| wanted.value == line.value);
+                    read_line = Some(ReadLine { key: line.key.clone(), number, has_value });
+                }
+                _ => ignored.push(line.key.clone()),
+            }
+        }
+        SettingDifference {
+            key: wanted.map_or(name, Setting::name).to_owned(),
+            apache: wanted.map(|setting| Secret(setting.value.clone())),
+            lines: ignored,
+            is_overridden: false,
+            read_line,
+        }
     }
 
     /// The keys for which Apache has another value in the `other` view.
@@ -239,30 +284,54 @@ impl SettingDifference {
         self.apache.as_ref().map(|value| value.0.as_str()).or_else(default)
     }
 
-    /// How a line must spell the key so that only zkd reads it. A line that Apache reads would outrank its option for ever.
+    /// Whether both are about the same setting.
+    #[must_use]
+    pub fn has_key_of(&self, other: &Self) -> bool {
+        usual_name(&self.key) == usual_name(&other.key)
+    }
+
+    /// The key of the line that zoo.cfg needs. Only zkd may read a new line, or it would outrank Apache's option for ever.
     #[must_use]
     pub fn line_key(&self) -> String {
-        if reads_line(&self.key) { format!("zookeeper.{}", self.key) } else { self.key.clone() }
+        match &self.read_line {
+            Some(line) => line.key.clone(),
+            None if reads_line(&self.key) => format!("zookeeper.{}", self.key),
+            None => self.key.clone(),
+        }
     }
 
     /// The value of the line that zoo.cfg needs, if it needs one.
     #[must_use]
     pub fn line_value(&self) -> Option<&str> {
+        if self.read_line.as_ref().is_some_and(|line| line.has_value) {
+            return None;
+        }
         self.value().filter(|_| self.apache.is_some() || self.is_overridden)
     }
 }
 
-/// Returns the bytes of a zoo.cfg without these differences. Only lines that Apache ignores are added or removed.
+/// Returns the bytes of a zoo.cfg without these differences. Each of their settings is left with at most one line, and Apache
+/// has the same values as before.
 #[must_use]
 pub fn with_settings(bytes: &[u8], differences: &[SettingDifference]) -> Vec<u8> {
     // Read as ISO-8859-1, every byte stays as it is, whatever the encoding.
     let (mark, bytes) = bytes.split_at(if bytes.starts_with("\u{feff}".as_bytes()) { 3 } else { 0 });
     let text: String = bytes.iter().copied().map(char::from).collect();
     let end = if text.contains("\r\n") { "\r\n" } else { "\n" };
-    let is_replaced = |key: &str| differences.iter().any(|one| one.lines.iter().any(|line| line == key));
-    let mut text = properties::commented_out(&text, is_replaced);
     let line = |one: &SettingDifference| Some(format!("{}={}{end}", one.line_key(), escaped_value(one.line_value()?)));
-    let lines: String = differences.iter().filter_map(line).collect();
+    let edit = |number: usize, key: &str| {
+        let Some(one) = differences.iter().find(|one| usual_name(&one.key) == usual_name(key)) else {
+            return LineEdit::Keep;
+        };
+        match &one.read_line {
+            Some(read) if read.number == number => line(one).map_or(LineEdit::Keep, LineEdit::Replace),
+            Some(read) if read.key == key => LineEdit::CommentOut,
+            _ if one.lines.iter().any(|ignored| ignored == key) => LineEdit::CommentOut,
+            _ => LineEdit::Keep,
+        }
+    };
+    let mut text = properties::edited(&text, edit);
+    let lines: String = differences.iter().filter(|one| one.read_line.is_none()).filter_map(line).collect();
     if !lines.is_empty() {
         // The empty line ends a last line that a backslash continues.
         let last_end = if text.ends_with('\n') { "" } else { end };
@@ -282,7 +351,7 @@ pub fn absolute_path(key: &str, value: &str, directory: &Path) -> Option<String>
     (is_path && is_relative).then(|| directory.join(path.trim_start_matches("./")).display().to_string())
 }
 
-fn usual_name(key: &str) -> &str {
+pub(super) fn usual_name(key: &str) -> &str {
     keys::usual_name(key.strip_prefix("zookeeper.").unwrap_or(key))
 }
 
@@ -291,7 +360,7 @@ fn by_name(setting: &Setting) -> (String, Setting) {
 }
 
 /// Apache puts `zookeeper.` before each key that it does not know, also before one that has this prefix, or needs none.
-fn reads_line(key: &str) -> bool {
+pub(super) fn reads_line(key: &str) -> bool {
     !key.starts_with("zookeeper.") && Key::find(key).is_some_and(|row| row.in_apache != InApache::BareProperty)
 }
 
@@ -305,7 +374,7 @@ fn reads_property(name: &str) -> bool {
 }
 
 /// The normal form of a value; `None` for the default, and for a value that zkd ignores.
-fn meaning(name: &str, setting: Option<&Setting>) -> Option<Secret> {
+pub(super) fn meaning(name: &str, setting: Option<&Setting>) -> Option<Secret> {
     let setting = match keys::fallback(setting?) {
         Some((instead, _)) => instead?,
         None => setting?.clone(),
@@ -361,9 +430,22 @@ mod tests {
             ["#zookeeper.skipACL=yes", "#jute.maxbuffer=\\", "# 9999"]
         );
         assert_eq!(fix("jute.maxbuffer=4096", "-Djute.maxbuffer=0x1000"), [""; 0]);
-        let sync = fix("syncEnabled=true", "-Dzookeeper.observer.syncEnabled=false");
-        assert_eq!(sync, ["zookeeper.observer.syncEnabled=false"]);
+        assert_eq!(fix("observer.syncEnabled=true", "-Dzookeeper.observer.syncEnabled=false"), [""; 0]);
         assert_eq!(view("snapCount=5", "-Dzookeeper.snapCount=7").overwritten, ["zookeeper.snapCount"]);
+    }
+
+    #[test]
+    fn a_fix_leaves_one_line_for_a_setting() {
+        for (text, option, expected) in [
+            ("dataDir=data\na=b\n", "", "dataDir=/opt/zk/data\na=b\n"),
+            ("dataDir=/a\r\ndataDir=da\\\r\n ta", "", "#dataDir=/a\r\ndataDir=/opt/zk/data\r\n"),
+            ("dataDir = /new\nzookeeper.dataDir=/old\n", "", "dataDir = /new\n#zookeeper.dataDir=/old\n"),
+            ("syncEnabled=true\n", "-Dzookeeper.observer.syncEnabled=false", "syncEnabled=false\n"),
+        ] {
+            let mut view = view(text, option);
+            view.resolve_paths(Path::new("/opt/zk"), true);
+            assert_eq!(with_settings(text.as_bytes(), &view.differences(&[])), expected.as_bytes(), "{text}");
+        }
     }
 
     #[test]

@@ -36,6 +36,7 @@ mod sasl;
 mod servers;
 mod setting_effects;
 mod shared;
+mod spellings;
 mod subject;
 mod table;
 mod threads;
@@ -50,7 +51,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 pub use admin::{ConsoleAccess, FOUR_LETTER_WORDS};
-pub use apache_view::{ApacheView, AppliedOptions, SettingDifference, absolute_path, with_settings};
+pub use apache_view::{ApacheView, AppliedOptions, ReadLine, SettingDifference, absolute_path, with_settings};
 pub use applications::{AppMode, AppRule, RevokedIdentity};
 pub use changes::{ConfigChanges, SettingChange};
 pub use client::{ClientConfig, ClientSaslConfig};
@@ -88,6 +89,7 @@ pub use values::{
 pub use written::{CheckedValue, SettingOrigin, WrittenSettings};
 
 use self::dynamic_file::DYNAMIC_FILE;
+use self::spellings::SpellingConflict;
 use crate::wire::ids::Sid;
 
 /// How a snapshot file is compressed, as given by the suffix of its name.
@@ -246,6 +248,9 @@ impl Config {
         let shown_text =
             if is_toml(file) { redaction::redacted_lines(&settings) } else { properties::without_comments(text) };
         let mut config = Self { shown_text, ..Self::default() };
+        for conflict in SpellingConflict::all(&settings) {
+            config.note(NoteLevel::Warning, conflict.text());
+        }
         config.apply(settings)?;
         config.override_with(overrides)?;
         config.check(file)?;

@@ -54,13 +54,24 @@ pub fn escaped_value(value: &str) -> String {
     value.chars().map(escape).collect()
 }
 
-/// Returns `text` with `#` before each line of the settings whose keys `is_dropped` selects.
-pub(super) fn commented_out(text: &str, is_dropped: impl Fn(&str) -> bool) -> String {
-    let shown = |line: PropertyLine<'_>| match &line.logical {
-        Some(logical) if unescape(split(logical).0, false).is_ok_and(|key| is_dropped(&key)) => {
-            line.raw.split_inclusive('\n').flat_map(|part| ["#", part]).collect()
+/// What becomes of a setting in a file.
+pub(super) enum LineEdit {
+    Keep,
+    /// Each of its lines gets a `#`.
+    CommentOut,
+    /// This text, with its line end, takes its place.
+    Replace(String),
+}
+
+/// Returns `text` after the edits. `edit` gets the line number and the key of each setting.
+pub(super) fn edited(text: &str, edit: impl Fn(usize, &str) -> LineEdit) -> String {
+    let shown = |line: PropertyLine<'_>| {
+        let key = line.logical.as_ref().and_then(|logical| unescape(split(logical).0, false).ok());
+        match key.map_or(LineEdit::Keep, |key| edit(line.number, &key)) {
+            LineEdit::Keep => line.raw.to_owned(),
+            LineEdit::CommentOut => line.raw.split_inclusive('\n').flat_map(|part| ["#", part]).collect(),
+            LineEdit::Replace(new) => new,
         }
-        _ => line.raw.to_owned(),
     };
     lines(text).map(shown).collect()
 }
