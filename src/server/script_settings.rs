@@ -43,6 +43,29 @@ pub(crate) fn record_call(server: &mut Command) {
     }
 }
 
+/// How the script was called that has started another server process.
+pub(crate) struct RecordedCall {
+    /// The script's name and its arguments.
+    pub(crate) words: Vec<String>,
+    /// Its environment, before it read any file.
+    pub(crate) variables: BTreeMap<String, String>,
+}
+
+impl RecordedCall {
+    /// `None` if zkServer.sh has not started the server that has this environment.
+    pub(crate) fn of_server(environment: &BTreeMap<String, String>) -> Option<Self> {
+        let call: ScriptCall = serde_json::from_str(environment.get(CALL)?).ok()?;
+        let mut variables = environment.clone();
+        for (name, earlier) in call.variables {
+            match earlier {
+                Some(value) => variables.insert(name, value),
+                None => variables.remove(&name),
+            };
+        }
+        Some(Self { words: [vec![call.name], call.arguments].concat(), variables })
+    }
+}
+
 /// Whether a server has called the script, which must then [`print()`] and exit.
 pub(crate) fn is_asked() -> bool {
     env::var_os(ONLY_PRINT).is_some()

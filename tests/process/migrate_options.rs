@@ -16,7 +16,7 @@ use zkd::database::auth::digest_id;
 
 use crate::migrate::sample;
 use crate::shared_settings::with_stored;
-use crate::support::Server;
+use crate::support::{Server, binary, eventually};
 
 const LOGIN: &str = "-Dzookeeper.enforce.auth.schemes=digest";
 
@@ -317,6 +317,51 @@ fn two_spellings_with_different_values_are_a_problem_that_a_fix_solves_as_apache
     host.write("zoo.cfg", &format!("dataDir=data\nclientPort=2181\nzookeeper.{absolute}\n"));
     assert!(host.fix().ready);
     assert_eq!(host.lines_with("dataDir"), [absolute]);
+}
+
+/// Kills its process when it is dropped.
+struct Foreground(Child);
+
+impl Drop for Foreground {
+    fn drop(&mut self) {
+        let _has_ended = (self.0.kill(), self.0.wait());
+    }
+}
+
+#[test]
+fn a_line_that_an_option_of_zkserver_sh_outranks_is_a_problem_until_it_is_fixed() {
+    let server = Server::new("zookeeper.superUser=ann\n");
+    let file = server.config_file();
+    let set_option = |user: &str| {
+        fs::write(file.with_file_name("java.env"), format!("JVMFLAGS=-Dzookeeper.superUser={user}\n"))
+            .expect("written");
+    };
+    let args = CheckArgs { config: Some(file.clone()), ..CheckArgs::default() };
+    set_option("ann");
+    let mut script = Command::new(binary());
+    script.args(["server", "--config"]).arg(file.with_file_name("")).arg("start-foreground").arg(&file);
+    let script = Foreground(script.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the script runs"));
+    eventually("it serves", || server.mode());
+    server.connect().create("/a", "").expect("created");
+    let same = check(&args).expect("a report");
+    assert!(same.ready, "{same}");
+
+    // The process still has the first option.
+    set_option("bob");
+    let changed = check(&args).expect("a report");
+    assert_problem(&changed, "an option for superUser that outranks a line");
+    assert!(changed.next.concat().ends_with(" --fix"), "{changed}");
+    let fixed = fix(&args).expect("writable");
+    let text = fs::read_to_string(&file).expect("there");
+    assert!(fixed.ready && text.ends_with("remove its line too.\nzookeeper.superUser=bob\n"), "{fixed}{text}");
+    assert!(text.contains("#zookeeper.superUser=ann"), "{text}");
+
+    drop(script);
+    assert!(check(&args).expect("a report").ready);
+    set_option("eve");
+    let stopped = fix(&args).expect("a report");
+    assert_problem(&stopped, "an option for superUser that outranks a line");
+    assert!(stopped.fixed.is_empty(), "a file beside zoo.cfg may be a leftover");
 }
 
 #[test]

@@ -34,6 +34,8 @@ pub(super) struct SettingsComparison {
     pub(super) others: Vec<SettingDifference>,
     /// The differences that `--fix` removes.
     pub(super) fixable: Vec<SettingDifference>,
+    /// The lines that have another value than an option of zkServer.sh.
+    outranked: Vec<SettingDifference>,
     /// Whether one of `fixable` is a problem.
     pub(super) fix_solves_problem: bool,
     /// The keys of the changes that come from an option which only zkd's zkServer.sh applies.
@@ -81,6 +83,7 @@ impl SettingsComparison {
             changes: Vec::new(),
             others: Vec::new(),
             fixable: Vec::new(),
+            outranked: Vec::new(),
             fix_solves_problem: false,
             ignored_by_apache,
         };
@@ -106,7 +109,28 @@ impl SettingsComparison {
                 comparison.add_fix(one);
             }
         }
+        comparison.find_outranked_lines(text, apache, zkd);
         Ok(comparison)
+    }
+
+    fn find_outranked_lines(&mut self, text: &str, apache: &ApacheLaunch, zkd: &ZkdLaunch) {
+        // A stopped server without a service may get the options in the files beside zoo.cfg, from any directory.
+        let is_started_by_hand = self.knowledge == Knowledge::Migrated && zkd.may_use_script && zkd.unit.is_none();
+        let (options, directory) = if is_started_by_hand {
+            (apache.jvm.settings(), None)
+        } else {
+            (zkd.script_options.settings.clone(), zkd.directory.as_deref())
+        };
+        for one in self.view.outranked(&AppliedOptions::new(text, options), directory) {
+            // That problem comes first, and its solution may change the option.
+            if self.changes.iter().any(|change| change.has_key_of(&one)) {
+                continue;
+            }
+            if zkd.script_options.is_certain {
+                self.add_fix(one.clone());
+            }
+            self.outranked.push(one);
+        }
     }
 
     /// Lets `--fix` solve a problem of the file's lines, unless it already rewrites that setting.
@@ -143,6 +167,13 @@ impl SettingsComparison {
             Knowledge::Unknown | Knowledge::Migrated => report.warnings.extend(refused),
         }
         report.problems.extend(self.changes.iter().map(|one| self.describe(one)));
+        for one in &self.outranked {
+            report.problems.push(format!(
+                "zkServer.sh has an option for {} that outranks a line with another value, which would apply if the option \
+                 were removed; give both the same value, or remove one",
+                one.key
+            ));
+        }
         if self.knowledge == Knowledge::Seen {
             report.problems.extend(self.view.read_differently());
         }

@@ -10,7 +10,9 @@ use super::shell_files::ShellVariables;
 use super::units::ServiceUnit;
 use crate::apache::script::{FILES, server_options};
 use crate::config::{AppliedOptions, key_value};
+use crate::jvm_options::JvmOptions;
 use crate::server::hidden_settings;
+use crate::server::script_settings::RecordedCall;
 
 /// The unit of zkd's packages.
 pub(super) const PACKAGE_UNIT: &str = "zkd.service";
@@ -26,10 +28,34 @@ pub(super) struct ZkdLaunch {
     pub(super) may_use_script: bool,
     /// The settings from outside the file.
     pub(super) settings: Vec<(String, String)>,
+    /// The `-D` options that zkServer.sh passes on.
+    pub(super) script_options: ScriptOptions,
     pub(super) variables: BTreeMap<String, String>,
     pub(super) directory: Option<PathBuf>,
     /// Why it may have more settings.
     pub(super) unreadable: Vec<String>,
+}
+
+/// The options that zkServer.sh gives zkd at its next start or reload.
+#[derive(Debug, Default)]
+pub(super) struct ScriptOptions {
+    pub(super) settings: Vec<(String, String)>,
+    /// Whether they were read from all of their sources. Otherwise they may be out of date, and `--fix` must not copy them.
+    pub(super) is_certain: bool,
+}
+
+impl ScriptOptions {
+    /// The script's files may have changed since the start of the server, whose `settings` are only the second choice.
+    fn of_process(server: &Invocation, settings: &[(String, String)]) -> Self {
+        let Some(RecordedCall { words, variables }) = RecordedCall::of_server(&server.variables) else {
+            return Self::default();
+        };
+        let command = Invocation { words, variables, ..server.clone() };
+        match ScriptCall::of(&command).map(|script| script.read_files(&command)) {
+            Some(files) if files.is_complete() => Self { settings: files.jvm.settings(), is_certain: true },
+            Some(_) | None => Self { settings: settings.to_vec(), is_certain: false },
+        }
+    }
 }
 
 impl ZkdLaunch {
@@ -37,7 +63,9 @@ impl ZkdLaunch {
     pub(super) fn of_process(process: &RunningProcess, units: &[ServiceUnit]) -> Self {
         let service = process.service();
         let unit = units.iter().find(|unit| Some(&unit.name) == service.as_ref() && is_zkd(&unit.command())).cloned();
-        Self { unit, ..Self::of_command(&process.command) }
+        let launch = Self::of_command(&process.command);
+        let script_options = ScriptOptions::of_process(&process.command, &launch.settings);
+        Self { unit, script_options, ..launch }
     }
 
     /// The service that starts `config`, whose content is `text`.
@@ -48,13 +76,9 @@ impl ZkdLaunch {
         let mut launch = Self::of_unit(unit);
         let command = unit.command();
         if let Some(script) = ScriptCall::of(&command) {
-            let files = FILES.map(|name| command.own_path(&script.config_dir).join(name));
-            let mut variables = launch.variables;
-            variables.insert("ZOOCFGDIR".to_owned(), script.config_dir);
-            variables.insert("ZOOKEEPER_PREFIX".to_owned(), format!("{}/..", script.bin_dir));
-            variables.insert("ZOOBINDIR".to_owned(), script.bin_dir);
-            let shell = ShellVariables::read(files, variables);
-            let jvm = server_options(&|name| shell.variables.get(name).cloned(), &|file| command.path(file));
+            let files = script.read_files(&command);
+            launch.script_options = ScriptOptions { settings: files.jvm.settings(), is_certain: files.is_complete() };
+            let ScriptFiles { shell, jvm } = files;
             launch.settings.extend(AppliedOptions::new(text, jvm.settings()).settings);
             launch.unreadable.extend(shell.unreadable.into_iter().chain(jvm.unreadable));
             launch.variables = shell.variables;
@@ -142,7 +166,30 @@ struct ScriptCall {
     config: String,
 }
 
+/// What a script has after it has read zookeeper-env.sh and java.env.
+struct ScriptFiles {
+    shell: ShellVariables,
+    jvm: JvmOptions,
+}
+
+impl ScriptFiles {
+    const fn is_complete(&self) -> bool {
+        self.shell.unreadable.is_empty() && self.jvm.unreadable.is_empty()
+    }
+}
+
 impl ScriptCall {
+    fn read_files(self, command: &Invocation) -> ScriptFiles {
+        let files = FILES.map(|name| command.own_path(&self.config_dir).join(name));
+        let mut variables = command.variables.clone();
+        variables.insert("ZOOCFGDIR".to_owned(), self.config_dir);
+        variables.insert("ZOOKEEPER_PREFIX".to_owned(), format!("{}/..", self.bin_dir));
+        variables.insert("ZOOBINDIR".to_owned(), self.bin_dir);
+        let shell = ShellVariables::read(files, variables);
+        let jvm = server_options(&|name| shell.variables.get(name).cloned(), &|file| command.path(file));
+        ScriptFiles { shell, jvm }
+    }
+
     fn of(command: &Invocation) -> Option<Self> {
         let (program, arguments) = own_words(command)?.split_first()?;
         let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
@@ -156,8 +203,8 @@ impl ScriptCall {
             all => (command.variable("ZOOCFGDIR"), all),
         };
         let given_name = match arguments {
-            ["start" | "start-foreground", name, ..] => Some((*name).to_owned()),
-            ["start" | "start-foreground"] => command.variable("ZOOCFG"),
+            ["start" | "start-foreground" | "restart", name, ..] => Some((*name).to_owned()),
+            ["start" | "start-foreground" | "restart"] => command.variable("ZOOCFG"),
             _ => return None,
         };
         let name = given_name.unwrap_or_else(|| "zoo.cfg".to_owned());

@@ -23,6 +23,12 @@ const PATH_KEYS: [&str; 8] = [
     "passwordPath",
 ];
 
+/// The comment above the lines that a fix adds.
+const ADDED_LINES_COMMENT: [&str; 2] = [
+    "# Apache's settings for zkd, added by `zkd migrate check --fix`. Apache ignores these lines.",
+    "# These settings now live in this file: removing a -D option does not turn one off, so remove its line too.",
+];
+
 const BYTE_ORDER_MARK: char = '\u{feff}';
 /// Apache copies a line into the property of its key, and so overwrites an option. It does not for this line.
 const WITHOUT_PROPERTY: &str = "syncEnabled";
@@ -216,6 +222,29 @@ impl ApacheView {
         conflicts.filter(|one| !one.lines.is_empty()).collect()
     }
 
+    /// The lines that have another value than one of these `options`, which zkServer.sh applies instead. Such a line takes effect
+    /// when its option is removed. `directory` is the server's, if it is known.
+    #[must_use]
+    pub fn outranked(&self, options: &AppliedOptions, directory: Option<&Path>) -> Vec<SettingDifference> {
+        // `None` for a relative path that cannot be compared.
+        let resolved = |setting: &Setting| match absolute_path(&setting.key, &setting.value, Path::new("")) {
+            None => Some(setting.clone()),
+            Some(path) => Some(Setting { value: directory?.join(path).display().to_string(), ..setting.clone() }),
+        };
+        let options =
+            options.settings.iter().map(|(name, value)| Setting::new(SettingSource::CommandLine, name, value));
+        let last_options: BTreeMap<_, _> = options.map(|option| by_name(&option)).collect();
+        let mut outranked = Vec::new();
+        for (name, option) in &last_options {
+            let line = self.lines.iter().rfind(|line| usual_name(&line.key) == name && !line.value.is_empty());
+            let (Some(line), Some(option)) = (line.and_then(resolved), resolved(option)) else { continue };
+            if meaning(name, Some(&line)) != meaning(name, Some(&option)) {
+                outranked.push(self.difference(name, Some(&option)));
+            }
+        }
+        outranked
+    }
+
     /// What the file needs so that its only line for `name` has the `wanted` value.
     fn difference(&self, name: &str, wanted: Option<&Setting>) -> SettingDifference {
         let mut ignored = Vec::new();
@@ -335,9 +364,7 @@ pub fn with_settings(bytes: &[u8], differences: &[SettingDifference]) -> Vec<u8>
     if !lines.is_empty() {
         // The empty line ends a last line that a backslash continues.
         let last_end = if text.ends_with('\n') { "" } else { end };
-        text += &format!(
-            "{last_end}{end}# Apache's settings for zkd, added by `zkd migrate check --fix`. Apache ignores these lines.{end}{lines}"
-        );
+        text += &format!("{last_end}{end}{}{end}{lines}", ADDED_LINES_COMMENT.join(end));
     }
     mark.iter().copied().chain(text.chars().map(|c| c as u8)).collect()
 }
@@ -412,8 +439,9 @@ mod tests {
         for options in [options, &changed_later, ""] {
             assert_eq!(view(&fixed, options).keys_that_differ(&view(text, options)), [""; 0], "{fixed}");
         }
-        let is_new =
-            |line: &&str| !line.is_empty() && !line.starts_with("# Apache") && !text.lines().any(|old| old == *line);
+        let is_new = |line: &&str| {
+            !line.is_empty() && !ADDED_LINES_COMMENT.contains(line) && !text.lines().any(|old| old == *line)
+        };
         fixed.lines().filter(is_new).map(str::to_owned).collect()
     }
 
@@ -462,6 +490,23 @@ mod tests {
         ] {
             let applied = AppliedOptions::new(line, properties(option));
             assert_eq!((applied.settings.len(), applied.warnings.len()), expected, "{line} {option}");
+        }
+    }
+
+    #[test]
+    fn a_line_is_outranked_only_by_an_option_that_applies_and_means_something_else() {
+        for (line, option, expected) in [
+            ("zookeeper.snapCount=5", "-Dzookeeper.snapCount=7", 1),
+            ("zookeeper.snapCount=7", "-Dzookeeper.snapCount=5 -Dzookeeper.snapCount=0x7", 0),
+            ("snapCount=5", "-Dzookeeper.snapCount=7", 0),
+            ("", "-Dzookeeper.snapCount=7", 0),
+            ("zookeeper.ssl.keyStore.password=", "-Dzookeeper.ssl.keyStore.password=x", 0),
+            ("java.security.krb5.conf=/opt/zk/krb5", "-Djava.security.krb5.conf=krb5", 0),
+            ("java.security.krb5.conf=/etc/krb5", "-Djava.security.krb5.conf=krb5", 1),
+        ] {
+            let options = AppliedOptions::new(line, properties(option));
+            let outranked = view(line, "").outranked(&options, Some(Path::new("/opt/zk")));
+            assert_eq!(outranked.len(), expected, "{line} {option}");
         }
     }
 
