@@ -8,6 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::time::{Duration, SystemTime};
 
 use tempfile::TempDir;
 use zkd::apache::migrate::{CheckArgs, MigrationReport, check, fix};
@@ -203,6 +204,18 @@ fn shared_settings_from_before_a_rollback_are_compared_with_apaches_values() {
 }
 
 #[test]
+fn an_edit_of_the_jaas_configuration_since_apaches_start_is_a_warning() {
+    let mut host = Host::new("");
+    host.write("jaas.conf", "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a=\"b\"; };");
+    host.start(&["-Djava.security.auth.login.config=jaas.conf"], &[]);
+    let is_warned = || host.check().warnings.concat().contains("jaas.conf has changed");
+    assert!(!is_warned());
+    let later = SystemTime::now() + Duration::from_secs(60);
+    fs::File::open(host.path("jaas.conf")).and_then(|file| file.set_modified(later)).expect("its owner");
+    assert!(is_warned());
+}
+
+#[test]
 fn an_emptied_server_is_ready_only_while_apache_runs() {
     let mut host = Host::new("");
     fs::remove_dir_all(host.path("data/version-2")).expect("removed");
@@ -371,7 +384,7 @@ fn two_spellings_are_a_problem_after_the_migration_too() {
     let args = CheckArgs { config: Some(server.config_file()), ..CheckArgs::default() };
     let report = fix(&args).expect("a report");
     assert_problem(&report, "zkd applies zookeeper.snapCount, and not snapCount");
-    assert!(report.fixed.is_empty(), "{report}");
+    assert!(report.fixed.is_empty() && report.next[0].starts_with("# Solve each problem"), "{report}");
     server.stop();
     assert!(server.log().contains("two lines give one setting different values"), "{}", server.log());
 }

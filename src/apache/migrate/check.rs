@@ -248,6 +248,15 @@ impl Takeover<'_> {
                 .problems
                 .push(format!("Apache is {role}, unlike what the file says now; restore the file, or restart Apache"));
         }
+        if let Some(jaas) = &config.sasl.file
+            && server.process.started_before_edit_of(jaas)
+        {
+            report.warnings.push(format!(
+                "{} has changed since Apache started, and the check cannot see what Apache has read; zkd gets the new \
+                 logins, as Apache would after a restart",
+                jaas.display()
+            ));
+        }
         // Apache rewrites the file itself in a reconfiguration.
         if config.reconfig || !server.process.started_before_edit_of(&server.config_from_here()) {
             return;

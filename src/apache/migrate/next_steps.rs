@@ -66,6 +66,8 @@ impl Takeover<'_> {
         check += &self.stated_settings();
         if self.comparison.fix_solves_problem {
             check += " --fix";
+        } else if steps.is_empty() {
+            steps.push("# Solve each problem as its line says, and then check again:".to_owned());
         }
         steps.push(check);
         steps

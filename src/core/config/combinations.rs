@@ -67,7 +67,9 @@ impl Config {
             self.note(NoteLevel::Warning, format!("{file}: {reason}; replace one of them"));
         }
         if let Some(reason) = self.missing_jaas_file() {
-            return fail(reason);
+            // `file` may be the dynamic file, which cannot have these keys.
+            let file = self.written.file_of("quorum.auth.enableSasl").unwrap_or(file);
+            return Err(ConfigError::Combination { file: file.to_owned(), reason: reason.to_owned() });
         }
         if let Some(server) = self.members.servers.values().find(|server| server.addresses.len() > 1)
             && !self.quorum.multi_address

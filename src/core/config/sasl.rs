@@ -327,7 +327,7 @@ mod tests {
         assert!(cfg(on).is_ok(), "a standalone server needs no passwords for other servers");
         let mut dynamic = cfg(&format!("{on}initLimit=5\nsyncLimit=2\ndynamicConfigFile=d")).unwrap();
         let missing = dynamic.merge_dynamic("d", "server.1=a:1:2\nserver.2=b:1:2").unwrap_err().to_string();
-        assert!(missing.starts_with("d: quorum.auth.enableSasl=true needs"), "{missing}");
+        assert!(missing.starts_with("zoo.cfg: quorum.auth.enableSasl=true needs"), "{missing}");
     }
 
     #[test]

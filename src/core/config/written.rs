@@ -56,6 +56,14 @@ impl WrittenSettings {
         self.effective.insert(key, WrittenValue { text, normal, place: setting.place.clone() });
     }
 
+    /// The file that sets this key, if one does.
+    pub(super) fn file_of(&self, key: &str) -> Option<&str> {
+        match &self.effective.get(key)?.place {
+            SettingSource::Line(file, _) => Some(file),
+            _ => None,
+        }
+    }
+
     /// The keys that are set, and their values as written, secret or not.
     pub fn effective(&self) -> impl Iterator<Item = (&str, &str)> {
         self.effective.iter().map(|(key, value)| (key.as_str(), value.text.0.as_str()))
