@@ -189,10 +189,16 @@ pub(crate) struct Continuous(Child);
 
 impl Continuous {
     pub(crate) fn start(admin: &str, location: &Path) -> Self {
+        Self::with_options(admin, location, &["--snapshot-every", "2s"])
+    }
+
+    /// Its log is the file beside `location` with the extension `log`.
+    pub(crate) fn with_options(admin: &str, location: &Path, options: &[&str]) -> Self {
         let log = fs::File::options().create(true).append(true).open(location.with_extension("log")).expect("a log");
         let process = Command::new(binary())
             .args(["backup", text(location), "--server", admin, "--continuous"])
-            .args(["--snapshot-every", "2s", "--log-every", "20ms"])
+            .args(["--log-every", "20ms"])
+            .args(options)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log)

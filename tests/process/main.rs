@@ -11,6 +11,7 @@ mod admin_http;
 mod advisories;
 mod applications;
 mod backup;
+mod backup_damage;
 mod backup_downloads;
 mod backup_encryption;
 mod backup_history;

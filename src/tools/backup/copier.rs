@@ -179,7 +179,7 @@ impl Copier {
                 Relation::Continues if self.writer.has_other_recipients() && Some(zxid) < self.log_end() => {
                     bail!("other keys need a new backup, and {from} declines to take a newer snapshot for now")
                 }
-                Relation::Continues if has_it && !self.writer.has_other_recipients() => {
+                Relation::Continues if has_it && !self.writer.has_other_recipients() && !self.writer.is_damaged() => {
                     return Ok(Copied { from, zxid, znodes: None });
                 }
                 Relation::AfterGap if Some(zxid) <= self.log_end() => {
@@ -376,6 +376,9 @@ impl Copier {
         let is_wanted = answer.zxid("first_zxid").is_some_and(|first| until.is_none_or(|until| first <= until));
         if is_wanted && self.writer.has_other_recipients() {
             return Ok(Followed::NeedsSnapshot("the encryption keys have changed".to_owned()));
+        }
+        if is_wanted && self.writer.is_damaged() {
+            return Ok(Followed::NeedsSnapshot("it is damaged".to_owned()));
         }
         let added = if is_wanted { self.writer.add_log(answer, until) } else { Ok(None) };
         self.idle = (!has_txns && wait_seconds > 0).then(|| idle.unwrap_or_else(|| (url.clone(), Instant::now())));

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, ensure};
 use indicatif::{HumanBytes, HumanCount};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -209,8 +210,17 @@ struct Follower<'a> {
 }
 
 impl Follower<'_> {
+    fn current_name(&self) -> Option<String> {
+        self.copier.writer.current().map(|backup| backup.name().to_owned())
+    }
+
     fn step(&mut self) -> anyhow::Result<()> {
+        let before = self.current_name();
         self.copier.writer.reload_if_in_doubt()?;
+        if self.current_name() != before {
+            // That snapshot belongs to a backup that is no longer the current one, so it must not delay the next.
+            self.last_snapshot = None;
+        }
         let is_due = is_due(self.copier.writer.current(), self.snapshot_every)
             && self.last_snapshot.is_none_or(|last_snapshot| last_snapshot.elapsed() >= self.snapshot_every);
         let is_needed = self.copier.writer.needs_new_backup()
@@ -265,13 +275,28 @@ fn is_due(current: Option<&Backup>, every: Duration) -> bool {
     current.is_none_or(|backup| age(backup).is_ok_and(|age| age >= every))
 }
 
-/// Removes incomplete files, and the current ensemble's backups that are no longer kept.
-fn remove_outdated(copier: &Copier, keep: &RetentionConfig) -> Result<(), WriteError> {
+/// Removes incomplete files, and the current ensemble's backups that are no longer kept. Damaged backups neither count nor go.
+fn remove_outdated(copier: &Copier, keep: &RetentionConfig) -> anyhow::Result<()> {
     copier.writer.remove_leftovers()?;
     let Some(current) = copier.writer.current() else { return Ok(()) };
-    let (mut backups, _) = copier.writer.location().usable_backups()?;
+    let location = copier.writer.location();
+    let (mut backups, _) = location.usable_backups()?;
     backups.retain(|backup| backup.ensemble() == current.ensemble());
-    for backup in keep.outdated(&backups, Timestamp::now()).into_iter().filter(|old| old.name() != current.name()) {
+    let now = Timestamp::now();
+    // Leaving out damaged backups never makes more of them outdated, so their files need no check in this case.
+    if keep.outdated(&backups, now).is_empty() {
+        return Ok(());
+    }
+    let mut whole = Vec::new();
+    for backup in backups {
+        match location.find_damage(&backup).context("no old backup was removed")? {
+            Some(damage) => tracing::warn!("{damage}; it is left as it is"),
+            None => whole.push(backup),
+        }
+    }
+    let has_current = whole.iter().any(|backup| backup.name() == current.name());
+    ensure!(has_current, "no old backup was removed: the newest one, {}, is damaged or gone", current.name());
+    for backup in keep.outdated(&whole, now).into_iter().filter(|old| old.name() != current.name()) {
         copier.writer.remove(backup)?;
         tracing::info!("removed the old backup {}", backup.name());
     }

@@ -5,6 +5,7 @@
 A real S3 server runs behind a proxy that injects the faults. `--only` runs one part:
 
 * basics: snapshots, log, a second run that continues, a changed object, and retention without bulk delete.
+* damage: missing and truncated objects, which end a backup; a store that fails or lists late, which does not.
 * downloads: connections that break or fall silent far more often than the library retries.
 * manifests: writes that were stored but reported as failed, and a second writer.
 * providers: Object Lock, which needs checksums, with a snapshot in several pieces; no conditional writes.
@@ -17,6 +18,7 @@ import hashlib
 import json
 import os
 import random
+import re
 import subprocess
 import tempfile
 import threading
@@ -107,6 +109,71 @@ def basics(zkd: str, s3: S3Server) -> str:
         assert not os.path.exists(folder) or not os.listdir(folder), "the files of the old backup are still there"
         it.check()
     return "a bucket keeps snapshots and log, and a changed object is found"
+
+
+def damage(zkd: str, s3: S3Server) -> str:
+    with setup(zkd, s3, "damage") as it:
+        incremental = ("--snapshot-every", "1h", "--keep", "1")
+        for name in ("/a", "/b"):
+            it.create(name)
+            it.back_up()
+        newest, oldest = (backup["name"] for backup in it.backups())
+
+        def refuses_listing(x: Exchange) -> None:
+            if "list-type" in x.path and oldest in x.path and sum(x.path in request for request in it.proxy.requests) > 1:
+                return x.refuse(403, "AccessDenied", "an outage that begins just before retention")
+            x.relay()
+
+        it.proxy.requests.clear()
+        it.proxy.rule = refuses_listing
+        said = it.back_up(*incremental, exit_code=1)
+        assert "no old backup was removed" in said and "damaged" not in said and len(it.backups()) == 2, said
+
+        def lists_late(x: Exchange) -> None:
+            status, headers, body = x.forward()
+            if "list-type" in x.path:
+                body = re.sub(rb"<Contents>.*?</Contents>", b"", body)
+                headers.pop("content-length", None)
+            x.respond(status, headers, body)
+
+        it.proxy.rule = lists_late
+        it.create("/c")
+        said = it.back_up("--snapshot-every", "1h")
+        assert "damaged" not in said and it.backups()[0]["name"] == newest, said
+
+        it.proxy.rule = Exchange.relay
+        for harm in (Path.unlink, lambda path: path.write_bytes(b"short")):
+            damaged = it.backups()[0]
+            harm(next(Path(it.files, damaged["name"]).glob("snapshot.*")))
+            it.proxy.requests.clear()
+            said = it.back_up(*incremental)
+            fetched = [request for request in it.proxy.requests if request.startswith("GET ") and request.endswith(".gz")]
+            assert "it is left as it is" in said and not fetched, (said, fetched)
+            assert it.backups()[1] == damaged, it.backups()
+            it.run("backup", "verify", it.location, it.backups()[0]["name"])
+        moved_while_running(it)
+    return "a damaged backup is neither continued nor removed, and a failed or late listing is not taken for damage"
+
+
+def moved_while_running(it: Setup) -> None:
+    def has(path: str) -> bool:
+        command = [it.zkd, "export", it.location, path]
+        return subprocess.run(command, env=it.environment(), capture_output=True, check=False).returncode == 0
+
+    command = [it.zkd, "backup", *admin(it.server), it.location, "--continuous", "--log-every", "50ms"]
+    with subprocess.Popen(command, env=it.environment(), stderr=subprocess.PIPE, text=True) as follower:
+        try:
+            it.create("/before-the-move")
+            wait_until(lambda: has("/before-the-move"), "the continuous backup has not begun")
+            for folder in Path(it.files).iterdir():
+                folder.rename(Path(it.home, folder.name))
+            it.create("/after-the-move")
+            wait_until(lambda: has("/after-the-move"), "the continuous backup has stalled")
+        finally:
+            follower.terminate()
+        said = follower.communicate()[1]
+    assert "the current backup is gone" in said, said
+    it.check()
 
 
 def downloads(zkd: str, s3: S3Server) -> str:
@@ -327,7 +394,7 @@ def credentials(zkd: str, s3: S3Server) -> str:
 
 def main() -> None:
     args = argument_parser(__doc__, with_parts=True).parse_args()
-    parts = {part.__name__: part for part in (basics, downloads, manifests, providers, credentials)}
+    parts = {part.__name__: part for part in (basics, damage, downloads, manifests, providers, credentials)}
     with tempfile.TemporaryDirectory(prefix="zkd-backup-") as directory, S3Server(directory) as s3:
         run_parts(parts, args.only, os.path.abspath(args.zkd), s3)
 

@@ -3,7 +3,7 @@
 //! A directory is locked by its writer. In a bucket, the manifest is written only if it is still the one that this process
 //! knows. Since other files are never replaced there, neither a second writer nor a late request can damage a backup.
 
-use std::io;
+use std::io::{self, ErrorKind, Write};
 
 use bytes::Bytes;
 use object_store::UpdateVersion;
@@ -15,7 +15,7 @@ use super::upload::cannot_write;
 /// Why a manifest was not written, or may not have been.
 #[derive(Debug)]
 pub(super) enum CommitError {
-    /// Another process has written or removed the manifest.
+    /// Another process has written the manifest.
     OtherWriter,
     Io(io::Error),
 }
@@ -54,7 +54,9 @@ impl Committer {
         let read = || {
             let context =
                 |error| CommitError::Io(io::Error::other(format!("cannot read {folder}/{MANIFEST}: {error}")));
-            bucket.get(&path, MANIFEST_BYTES_MAX).map_err(context)?.ok_or(CommitError::OtherWriter)
+            let missing =
+                || CommitError::Io(io::Error::new(ErrorKind::NotFound, format!("{folder}/{MANIFEST} is missing")));
+            bucket.get(&path, MANIFEST_BYTES_MAX).map_err(context)?.ok_or_else(missing)
         };
         let is_own = |stored: &Bytes| {
             self.unconfirmed.contains(stored) || Manifest::parse(stored).is_ok_and(|stored| stored == *previous)
@@ -77,7 +79,7 @@ impl Committer {
         manifest: &Manifest,
     ) -> Result<(), CommitError> {
         let Backend::Bucket(bucket) = &objects.backend else {
-            return objects.put(folder, MANIFEST, manifest.to_text()).map_err(CommitError::Io);
+            return replace_in_directory(objects, folder, manifest).map_err(CommitError::Io);
         };
         let text = Bytes::from(manifest.to_text());
         match bucket.put_if(&objects.path(folder, MANIFEST), &text, version.0.as_ref()) {
@@ -92,6 +94,12 @@ impl Committer {
             }
         }
     }
+}
+
+fn replace_in_directory(objects: &Objects, folder: &str, manifest: &Manifest) -> io::Result<()> {
+    let mut upload = objects.upload_small(folder, MANIFEST)?;
+    upload.write_all(&manifest.to_text())?;
+    upload.finish().map(drop)
 }
 
 fn failed(folder: &str, error: &io::Error) -> CommitError {

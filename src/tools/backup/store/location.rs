@@ -8,7 +8,7 @@ use super::backup_disk::BackupDisk;
 use super::encryption::MissingKey;
 use super::manifest::{MANIFEST, MANIFEST_BYTES_MAX, Manifest, ManifestError};
 use super::objects::{Objects, is_bucket};
-use super::part::check_part;
+use super::part::{Damage, check_part, find_damage};
 use crate::tools::offline::PointInTimeError;
 
 /// A directory or a bucket with backups.
@@ -139,6 +139,14 @@ impl Location {
     #[must_use]
     pub fn disk(&self, backup: &Backup) -> BackupDisk {
         BackupDisk::new(&self.objects, std::slice::from_ref(backup))
+    }
+
+    /// The first file of a backup that is missing or has the wrong length. Unlike [`verify`](Self::verify), this reads no file.
+    ///
+    /// # Errors
+    /// If the location cannot be read, so that nothing is known.
+    pub fn find_damage(&self, backup: &Backup) -> Result<Option<Damage>, BackupError> {
+        Ok(find_damage(&self.objects, backup.name(), backup.manifest().files())?)
     }
 
     /// Reads all files of a backup, and compares their lengths and checksums. `progress` gets the number of bytes after

@@ -58,7 +58,7 @@ impl LogMerger {
         }
         let (first, last) = (&parts[0], &parts[MERGED_PARTS - 1]);
         let name = first.name.replacen("log.", "log.0", 1);
-        let mut packer = Packer::new(objects.upload_log(folder, &name)?, recipients)?;
+        let mut packer = Packer::new(objects.upload_small(folder, &name)?, recipients)?;
         for (index, part) in parts.iter().enumerate() {
             let packed = match self.unencrypted(part) {
                 Some(bytes) => Box::new(Cursor::new(bytes)),

@@ -1,10 +1,12 @@
 //! The files of a backup location, in a directory or a bucket. All calls block.
 
+use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path as FilePath, PathBuf};
 use std::sync::Arc;
 
+use futures_util::TryStreamExt;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{GetResultPayload, ObjectStore, ObjectStoreExt};
@@ -63,6 +65,26 @@ impl Objects {
     pub(super) fn folders(&self) -> io::Result<Vec<String>> {
         let list = self.wait(self.store.list_with_delimiter(Some(&self.prefix)))?;
         Ok(list.common_prefixes.iter().filter_map(|path| path.filename().map(str::to_owned)).collect())
+    }
+
+    /// The length of a file. Returns `None` if there is none.
+    pub(super) fn size(&self, folder: &str, name: &str) -> io::Result<Option<u64>> {
+        match &self.backend {
+            Backend::Bucket(bucket) => bucket.size(&self.path(folder, name)),
+            Backend::Directory(directory) => match fs::metadata(directory.join(folder).join(name)) {
+                Ok(metadata) => Ok(Some(metadata.len())),
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+                Err(error) => Err(error),
+            },
+        }
+    }
+
+    /// The lengths of a folder's files in a bucket, where one listing saves a request for each. Empty for a directory.
+    pub(super) fn listed_sizes(&self, folder: &str) -> io::Result<HashMap<Path, u64>> {
+        let Backend::Bucket(_) = &self.backend else { return Ok(HashMap::new()) };
+        let path = self.prefix.clone().join(folder);
+        let files: Vec<_> = self.wait(self.store.list(Some(&path)).try_collect())?;
+        Ok(files.into_iter().map(|file| (file.location, file.size)).collect())
     }
 
     /// Opens a file. Returns its length, too.

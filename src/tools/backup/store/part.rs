@@ -11,6 +11,7 @@ use super::objects::Objects;
 
 /// A part up to this length is kept in memory while it is read, in bytes. A longer one is read twice.
 const WHOLE_BYTES_MAX: u64 = 16 << 20;
+const MISSING: &str = "the file is missing";
 
 /// Opens a file of a backup, decrypted but still compressed. No byte is returned before the whole file was checked, unless `checked`
 /// says that this was done before.
@@ -62,6 +63,50 @@ pub(super) fn check_part(
     }
 }
 
+/// A file of a backup is known to be missing or changed. A store that fails or is slow never causes this.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Damage(String);
+
+impl Damage {
+    fn new(name: &str, why: impl std::fmt::Display) -> Self {
+        Self(format!("{name} is damaged: {why}"))
+    }
+
+    /// The damage that an error of reading a part reports, if any.
+    pub(super) fn reported_by(error: &io::Error) -> Option<Self> {
+        let is_of_part = error.get_ref().is_some_and(|inner| inner.is::<PartError>());
+        let is_damage = is_of_part && error.kind() == ErrorKind::InvalidData;
+        is_damage.then(|| Self(error.to_string()))
+    }
+}
+
+/// The first of `parts` that is missing or has the wrong length. No file is read.
+pub(super) fn find_damage(objects: &Objects, folder: &str, parts: &[BackupPart]) -> io::Result<Option<Damage>> {
+    let listed = objects.listed_sizes(folder).map_err(|error| cannot_read(folder, &error))?;
+    for part in parts {
+        if listed.get(&objects.path(folder, &part.name)) == Some(&part.bytes) {
+            continue;
+        }
+        // With some providers a listing lags behind the writes, so it does not prove damage.
+        let name = format!("{folder}/{}", part.name);
+        match objects.size(folder, &part.name).map_err(|error| cannot_read(&name, &error))? {
+            None => return Ok(Some(Damage::new(&name, MISSING))),
+            Some(size) if size != part.bytes => return Ok(Some(Damage::new(&name, wrong_size(size, part)))),
+            Some(_) => {}
+        }
+    }
+    Ok(None)
+}
+
+fn wrong_size(size: u64, part: &BackupPart) -> String {
+    format!("it has {size} bytes instead of {}", part.bytes)
+}
+
+fn cannot_read(name: &str, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("cannot read {name}: {error}"))
+}
+
 /// Compares length and checksum of a file while it is read. The last bytes are returned only if both are right.
 struct CheckedFile {
     source: Box<dyn Read + Send>,
@@ -78,11 +123,11 @@ impl CheckedFile {
         let name = format!("{folder}/{}", part.name);
         let (size, source) = objects.read(folder, &part.name).map_err(|error| match error.kind() {
             // Not `NotFound`: to the users of a disk, that means that the file was never written.
-            ErrorKind::NotFound => damaged(&name, "the file is missing"),
-            kind => io::Error::new(kind, format!("cannot read {name}: {error}")),
+            ErrorKind::NotFound => damaged(&name, MISSING),
+            _ => cannot_read(&name, &error),
         })?;
         if size != part.bytes {
-            return Err(damaged(&name, format!("it has {size} bytes instead of {}", part.bytes)));
+            return Err(damaged(&name, wrong_size(size, part)));
         }
         let (bytes, sha256) = (part.bytes, part.sha256.clone());
         Ok(Self { source, name, bytes, sha256, read: 0, hash: Sha256::new() })
@@ -170,5 +215,5 @@ fn blame(name: &str, what: &str, error: io::Error) -> io::Error {
 }
 
 fn damaged(name: &str, why: impl std::fmt::Display) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, PartError(format!("{name} is damaged: {why}")))
+    io::Error::new(ErrorKind::InvalidData, PartError(Damage::new(name, why).0))
 }

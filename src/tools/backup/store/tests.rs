@@ -275,6 +275,25 @@ fn small_parts_become_larger_ones() {
     assert_eq!(zxids(&disk), Ok((6..76).collect()));
 }
 
+#[test]
+fn a_changed_part_that_a_merge_finds_ends_the_backup() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut writer = BackupWriter::open(directory.path().to_str().expect("text")).expect("a directory");
+    writer.add_snapshot(&snapshot()[..], &origin(5)).expect("stored");
+    for zxid in 6..37 {
+        writer.add_log(&log(zxid, &[Change::Create("/a")])[..], None).expect("stored");
+    }
+    edit(&directory.path().join("0000000000000005/log.7.gz"), |bytes| bytes[30] ^= 1);
+    let merged = writer.add_log(&log(37, &[Change::Create("/a")])[..], None);
+    assert!(matches!(merged, Err(WriteError::Damaged(_))), "{merged:?}");
+    assert!(writer.reload_if_in_doubt().expect("readable"));
+    assert!(writer.needs_new_backup());
+    assert!(writer.confirm(time(40)).is_err());
+    let after_gap = SnapshotOrigin { relation: Relation::AfterGap, ..origin(37) };
+    writer.add_snapshot(&snapshot()[..], &after_gap).expect("stored");
+    assert!(!writer.needs_new_backup());
+}
+
 fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     let mut bytes = fs::read(path).expect("read");
     change(&mut bytes);

@@ -17,16 +17,6 @@ use crate::disk::{NewFile, sync_dir};
 const PIECE_BYTES: usize = 16 << 20;
 
 impl Objects {
-    /// Creates or replaces a file.
-    pub(super) fn put(&self, folder: &str, name: &str, bytes: Vec<u8>) -> io::Result<()> {
-        let path = self.path(folder, name);
-        let stored = match &self.backend {
-            Backend::Bucket(bucket) => bucket.put(&path, &bytes.into()),
-            Backend::Directory(_) => self.wait(self.store.put(&path, bytes.into())).map(drop),
-        };
-        stored.map_err(|error| cannot_write(folder, name, &error))
-    }
-
     /// Begins to write a large file. There is none until [`Upload::finish`] returns.
     pub(super) fn upload(&self, folder: &str, name: &str) -> io::Result<Upload> {
         if let Backend::Directory(location) = &self.backend {
@@ -36,8 +26,8 @@ impl Objects {
         self.begin_upload(folder, name, PIECE_BYTES)
     }
 
-    /// Begins to write a part of the log into a folder that exists. There is none until [`Upload::finish`] returns.
-    pub(super) fn upload_log(&self, folder: &str, name: &str) -> io::Result<Upload> {
+    /// Begins to write a small file. Its folder is not created, so one that was moved away does not come back.
+    pub(super) fn upload_small(&self, folder: &str, name: &str) -> io::Result<Upload> {
         // Only a single request can be conditional.
         self.begin_upload(folder, name, usize::MAX)
     }

@@ -3,7 +3,6 @@
 //! Whatever is written is parsed on the way, so a manifest never names a file that a server could not read. If the process ends at
 //! any time, the location has the backup as the last manifest describes it; other files are removed by the next process.
 
-use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
 use std::time::{Duration, Instant};
 
@@ -15,10 +14,12 @@ use super::encryption::AgeRecipients;
 use super::evidence::{TailReader, Witness, txn_fingerprint};
 use super::lineage::{Lineage, OtherEnsemble, Relation, SnapshotOrigin};
 use super::location::{BackupError, Location};
+use super::locked_directory::LockedDirectory;
 use super::manifest::{BackupPart, MANIFEST, MANIFEST_BYTES_MAX, Manifest};
 use super::merge::LogMerger;
 use super::objects::is_bucket;
 use super::pack::Packer;
+use super::part::Damage;
 use super::upload::Upload;
 use crate::database::storage::compression::Compression;
 use crate::database::storage::log_files::{LogFile, follows};
@@ -36,13 +37,19 @@ const FILES_MAX: usize = 30_000;
 const REPLACED_FILES_STAY: Duration = Duration::from_secs(3600);
 /// How often the manifest of an idle ensemble is renewed in a bucket, which may keep every version.
 const BUCKET_CONFIRMED_EVERY: Duration = Duration::from_secs(60);
+/// How often the files of the current backup are listed in a bucket, where requests are slow and cost money.
+const BUCKET_CHECKED_EVERY: Duration = Duration::from_secs(60);
 
 /// Writes backups into a location.
 #[derive(Debug)]
 pub struct BackupWriter {
     location: Location,
-    /// The backup whose log is continued.
+    /// The newest backup. Its log is continued, unless it is damaged or has other recipients.
     current: Option<Backup>,
+    /// What is wrong with the files of `current`. Its manifest still identifies the ensemble and the recipients.
+    damage: Option<Damage>,
+    /// When the files of `current` were last checked.
+    checked: Instant,
     /// Whether the location may differ from `current`: a manifest may have been stored although that was reported as failed, or
     /// another process has written one.
     is_in_doubt: bool,
@@ -53,8 +60,8 @@ pub struct BackupWriter {
     inherits_recipients: bool,
     committer: Committer,
     merger: LogMerger,
-    /// Held while this process writes into a directory.
-    _lock: Option<File>,
+    /// `None` for a bucket.
+    directory: Option<LockedDirectory>,
 }
 
 /// Why nothing was written.
@@ -68,6 +75,15 @@ pub enum WriteError {
     /// The address names a backup, and not a location.
     #[error("{0} is the folder of a single backup; name the location above it")]
     SingleBackup(String),
+    /// The path of the location no longer leads to the directory that was opened.
+    #[error(
+        "the directory {0} was unmounted, moved or deleted, so nothing is written there; bring it back, or restart zkd backup \
+         to begin anew in that place"
+    )]
+    DirectoryGone(String),
+    /// The current backup cannot be continued.
+    #[error(transparent)]
+    Damaged(#[from] Damage),
     /// The snapshot is not known to be from the location's ensemble.
     #[error(transparent)]
     OtherEnsemble(#[from] OtherEnsemble),
@@ -99,7 +115,8 @@ impl BackupWriter {
     /// # Errors
     /// As [`open`](Self::open).
     pub fn open_for(address: &str, recipients: Option<&AgeRecipients>) -> Result<Self, WriteError> {
-        let lock = if is_bucket(address) { None } else { lock_directory(address)? };
+        // `Location::open` refuses an address that has a scheme and is no bucket.
+        let directory = if address.contains("://") { None } else { Some(LockedDirectory::open(address)?) };
         let location = Location::open(address)?;
         if location.only.is_some() {
             return Err(WriteError::SingleBackup(address.to_owned()));
@@ -110,17 +127,39 @@ impl BackupWriter {
         }
         let mut writer = Self {
             location,
-            current: backups.first().cloned(),
+            current: None,
+            damage: None,
+            checked: Instant::now(),
             is_in_doubt: false,
             confirmed: None,
             recipients: recipients.cloned().unwrap_or_default(),
             inherits_recipients: recipients.is_none(),
             committer: Committer::default(),
             merger: LogMerger::default(),
-            _lock: lock,
+            directory,
         };
-        writer.inherit_recipients(&backups)?;
+        writer.continue_newest(backups)?;
         Ok(writer)
+    }
+
+    /// Makes the first of the location's `backups` the current one, and checks its files.
+    fn continue_newest(&mut self, backups: Vec<Backup>) -> Result<(), WriteError> {
+        self.inherit_recipients(&backups)?;
+        let newest = backups.into_iter().next();
+        // Known damage stays, because a wrong checksum would not be found again.
+        if self.damage.is_some() && newest == self.current {
+            return Ok(());
+        }
+        self.damage = match &newest {
+            Some(backup) => self.location.find_damage(backup)?,
+            None => None,
+        };
+        if let Some(damage) = &self.damage {
+            tracing::warn!("{damage}; it is left as it is");
+        }
+        self.checked = Instant::now();
+        self.current = newest;
+        Ok(())
     }
 
     /// In a bucket, another process may have begun an encrypted backup. A writer that has encrypted once never stops.
@@ -138,23 +177,68 @@ impl BackupWriter {
         self.current.as_ref().is_some_and(|backup| backup.manifest().recipients != self.recipients.names())
     }
 
+    /// Whether the current backup is known to be damaged, so that no txn may be added to it.
+    #[must_use]
+    pub const fn is_damaged(&self) -> bool {
+        self.damage.is_some()
+    }
+
     /// Whether a new backup should begin, however young the current one is.
     #[must_use]
     pub fn needs_new_backup(&self) -> bool {
-        self.has_other_recipients() || self.current().is_some_and(|backup| backup.manifest().files().len() >= FILES_MAX)
+        let is_full = self.current().is_some_and(|backup| backup.manifest().files().len() >= FILES_MAX);
+        self.has_other_recipients() || self.is_damaged() || is_full
     }
 
-    /// After a manifest could not be stored, continues with whatever the location has now. Returns whether that was necessary.
+    /// After a manifest could not be stored or a file was found damaged, continues with whatever the location has now. Returns
+    /// whether there was such a failure since the last call.
     ///
     /// # Errors
     /// If the location cannot be read.
     pub fn reload_if_in_doubt(&mut self) -> Result<bool, WriteError> {
-        if self.is_in_doubt {
+        // The operator may move a damaged backup away at any time.
+        if self.is_in_doubt || self.is_damaged() {
+            self.check_directory()?;
             let (backups, _) = self.location.usable_backups()?;
-            self.inherit_recipients(&backups)?;
-            self.current = backups.into_iter().next();
+            if let Some(current) = &self.current
+                && backups.iter().all(|backup| backup.name() != current.name())
+            {
+                tracing::warn!("the current backup is gone: {} has no {}", self.location.address(), current.name());
+            }
+            self.continue_newest(backups)?;
         }
         Ok(std::mem::take(&mut self.is_in_doubt))
+    }
+
+    /// Fails if the location is a directory that is no longer in its place.
+    fn check_directory(&mut self) -> Result<(), WriteError> {
+        let Some(directory) = &mut self.directory else { return Ok(()) };
+        let checked = directory.check(self.current.as_ref());
+        self.is_in_doubt |= checked.is_err();
+        checked
+    }
+
+    /// Fails if a file of the current backup is missing or has the wrong length. Call this before the backup is extended.
+    fn check_files(&mut self) -> Result<(), WriteError> {
+        self.check_directory()?;
+        if let Some(damage) = &self.damage {
+            return Err(damage.clone().into());
+        }
+        let Some(backup) = &self.current else { return Ok(()) };
+        if is_bucket(self.location.address()) && self.checked.elapsed() < BUCKET_CHECKED_EVERY {
+            return Ok(());
+        }
+        if let Some(damage) = self.location.find_damage(backup)? {
+            return Err(self.note_damage(damage));
+        }
+        self.checked = Instant::now();
+        Ok(())
+    }
+
+    fn note_damage(&mut self, damage: Damage) -> WriteError {
+        self.damage = Some(damage.clone());
+        self.is_in_doubt = true;
+        damage.into()
     }
 
     /// The place where it writes.
@@ -163,7 +247,7 @@ impl BackupWriter {
         &self.location
     }
 
-    /// The backup whose log is continued.
+    /// The newest backup.
     #[must_use]
     pub const fn current(&self) -> Option<&Backup> {
         self.current.as_ref()
@@ -174,6 +258,7 @@ impl BackupWriter {
     /// # Errors
     /// See [`WriteError`]. The current backup then stays as it is.
     pub fn add_snapshot(&mut self, source: impl Read, origin: &SnapshotOrigin) -> Result<u64, WriteError> {
+        self.check_directory()?;
         let folder = self.unused_folder(origin.zxid)?;
         let added = self.add_snapshot_in(folder.clone(), source, origin);
         if added.is_err() {
@@ -231,6 +316,7 @@ impl BackupWriter {
         manifest.witnesses = Some(survey.witnesses());
         manifest.recipients = self.recipients.names().to_vec();
         self.store(folder, &ManifestVersion::NONE, manifest)?;
+        self.damage = None;
         Ok(survey.znodes)
     }
 
@@ -242,9 +328,10 @@ impl BackupWriter {
     /// # Errors
     /// See [`WriteError`].
     pub fn add_log(&mut self, source: impl Read, until: Option<Zxid>) -> Result<Option<BackupPart>, WriteError> {
+        self.check_files()?;
         let Some(backup) = self.current().filter(|_| !self.has_other_recipients()) else { return Ok(None) };
         let (folder, mut manifest) = (backup.name().to_owned(), backup.manifest().next_version());
-        let begin = |name: &str| self.location.objects.upload_log(&folder, name);
+        let begin = |name: &str| self.location.objects.upload_small(&folder, name);
         let Some(PackedLog { mut part, upload, unencrypted }) =
             pack_log(source, &mut manifest, until, &self.recipients, begin)?
         else {
@@ -254,8 +341,14 @@ impl BackupWriter {
         part.name = upload.finish()?;
         manifest.add(part.clone());
         self.merger.remember(&manifest, unencrypted);
-        if let Some(merged) = self.merger.merge(&self.location.objects, &folder, &manifest, &self.recipients)? {
-            manifest = merged;
+        match self.merger.merge(&self.location.objects, &folder, &manifest, &self.recipients) {
+            Ok(Some(merged)) => manifest = merged,
+            Ok(None) => {}
+            Err(error) => {
+                // A merge reads earlier parts, and would fail at a damaged one with every retry.
+                let Some(damage) = Damage::reported_by(&error) else { return Err(error.into()) };
+                return Err(self.note_damage(damage));
+            }
         }
         self.store(folder, &version, manifest)?;
         Ok(Some(part))
@@ -266,6 +359,7 @@ impl BackupWriter {
     /// # Errors
     /// See [`WriteError`].
     pub fn confirm(&mut self, time: Timestamp) -> Result<(), WriteError> {
+        self.check_files()?;
         let is_recent = self.confirmed.is_some_and(|confirmed| confirmed.elapsed() < BUCKET_CONFIRMED_EVERY);
         let is_due = !(is_recent && is_bucket(self.location.address()));
         let Some(backup) = self.current.as_ref().filter(|_| is_due) else { return Ok(()) };
@@ -365,24 +459,6 @@ impl BackupWriter {
             CommitError::Io(error) => error.into(),
         }
     }
-}
-
-/// Creates a directory and locks it. Returns `None` if its file system has no locks.
-fn lock_directory(path: &str) -> Result<Option<File>, WriteError> {
-    if !path.contains("://") {
-        let context = |error: io::Error| io::Error::new(error.kind(), format!("cannot create {path}: {error}"));
-        fs::create_dir_all(path).map_err(context)?;
-        let directory = File::open(path)?;
-        match directory.try_lock() {
-            Ok(()) => return Ok(Some(directory)),
-            Err(TryLockError::WouldBlock) => return Err(WriteError::InUse(path.to_owned())),
-            Err(TryLockError::Error(error)) => tracing::warn!(
-                %error,
-                "the file system of {path} does not support locks: make sure that only one zkd backup writes there"
-            ),
-        }
-    }
-    Ok(None)
 }
 
 /// A part of the log that is ready to be stored.

@@ -111,11 +111,6 @@ impl Bucket {
         Arc::clone(&self.store)
     }
 
-    /// Creates or replaces an object, whatever it holds.
-    pub(super) fn put(&self, path: &Path, bytes: &Bytes) -> io::Result<()> {
-        self.put_with(path, bytes, PutMode::Overwrite).map_err(|error| self.explain(&error))
-    }
-
     /// Writes an object if it still has the version `previous`, or for `None`, if there is none. Returns `false` if somebody
     /// else has written it. After an error it is unknown whether it was stored.
     pub(super) fn put_if(&self, path: &Path, bytes: &Bytes, previous: Option<&UpdateVersion>) -> io::Result<bool> {
@@ -173,7 +168,7 @@ impl Bucket {
     }
 
     /// The length of an object. Returns `None` if there is none.
-    fn size(&self, path: &Path) -> io::Result<Option<u64>> {
+    pub(super) fn size(&self, path: &Path) -> io::Result<Option<u64>> {
         match self.runtime.block_on(self.store.head(path)) {
             Ok(meta) => Ok(Some(meta.size)),
             Err(Error::NotFound { .. }) => Ok(None),
