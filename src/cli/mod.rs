@@ -1,5 +1,6 @@
 //! The command line: the server by default, tools as subcommands. This module only parses and dispatches.
 
+mod backup_location;
 mod help;
 mod manual;
 #[cfg(test)]
@@ -144,10 +145,14 @@ fn parse() -> Result<Cli, clap::Error> {
     Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut zkd))
 }
 
-/// The error message if the command line has a word that is neither a command nor an argument for a server.
+/// The error message if the command line has a word that is neither a command nor an argument for a server or a backup.
 fn explain_unknown_command(parsed: &Result<Cli, clap::Error>) -> Option<String> {
     let words: Vec<_> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
     let (first, rest) = words.split_first()?;
+    let wants_help = parsed.as_ref().is_err_and(|error| !error.use_stderr());
+    if first == "backup" && !wants_help {
+        return backup_location::explain(rest);
+    }
     let typed = match parsed {
         Ok(Cli { tool: Some(_), .. }) => return None,
         Ok(Cli { tool: None, serve }) => {

@@ -74,7 +74,7 @@ pub(super) fn explain(typed: &TypedWord<'_>) -> Option<String> {
     is_unknown.then(|| format!("{missing}; `zkd --help` lists the commands"))
 }
 
-fn suggestion(commands: &[String]) -> String {
+pub(super) fn suggestion(commands: &[String]) -> String {
     let mut text = String::from("did you mean ");
     for (index, command) in commands.iter().enumerate() {
         let separator = match index {

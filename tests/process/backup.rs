@@ -184,6 +184,22 @@ fn damaged_backups_are_reported_with_the_name_of_the_file() {
     succeed(&["verify", location, &name]);
 }
 
+#[test]
+fn a_command_is_a_location_only_if_the_directory_exists() {
+    let (_server, admin) = with_admin();
+    let directory = tempfile::tempdir().expect("a directory");
+    let run = |word: &str| {
+        let mut command = support::command(&["backup", word, "--server", &admin]);
+        command.current_dir(directory.path()).output().expect("zkd runs")
+    };
+    let refused = run("status");
+    assert_eq!(refused.status.code(), Some(2), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("./status"), "{refused:?}");
+    assert!(files_in(directory.path()).is_empty());
+    assert!(run("./status").status.success());
+    assert!(run("status").status.success());
+}
+
 /// A continuous backup. Dropping it kills the process.
 pub(crate) struct Continuous(Child);
 
