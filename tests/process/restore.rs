@@ -144,6 +144,7 @@ fn a_database_is_only_replaced_by_force_and_its_files_are_kept() {
 
     let done = succeed(&[&restore[..], &["--force"]].concat());
     let kept = done.lines().find_map(|line| line.strip_prefix("the old files are in ")).expect("they are kept");
+    assert!(!done.contains("every member"), "a standalone server has no other members: {done}");
     assert_eq!(names(&data).len(), 2, "{:?}", names(&data));
     for file in fs::read_dir(data.join("version-2")).expect("there").map(|entry| entry.expect("reads").path()) {
         let mode = fs::metadata(&file).expect("there").permissions().mode();
@@ -218,6 +219,30 @@ fn an_ensemble_goes_on_with_the_disk_of_one_survivor() {
     newest.reconnect(ensemble[lost].client_address()).expect("the session goes on");
     let stat = newest.set("/counter", "new").expect("written");
     assert!(Zxid(stat.mzxid) > Zxid::new(1 << 17, 0), "{}", Zxid(stat.mzxid));
+}
+
+#[test]
+fn a_majority_that_was_skipped_undoes_the_restore_and_loses_no_write() {
+    let mut ensemble = Ensemble::start(3, "");
+    let all = [1, 2, 3].map(Sid);
+    let mut client = ensemble[Sid(1)].connect();
+    client.create("/old", "").expect("created");
+    let point = Zxid(client.set("/old", "").expect("written").mzxid).to_string();
+    client.create("/later", "").expect("created");
+    for sid in all {
+        ensemble[sid].connect().sync().expect("there is a leader");
+    }
+    all.into_iter().for_each(|sid| assert!(ensemble[sid].stop().success()));
+    let source = ensemble[Sid(1)].data_dir();
+    let config = ensemble[Sid(1)].config_file();
+    let said = succeed(&["restore", text(&source), "--zxid", &point, "--config", text(&config), "--force"]);
+    assert!(said.ends_with("they can undo the restore\n"), "{said}");
+    all.into_iter().for_each(|sid| ensemble[sid].launch());
+    for sid in all {
+        eventually("the member has the later write", || {
+            Client::connect(ensemble[sid].client_address()).ok()?.get("/later").ok()
+        });
+    }
 }
 
 #[test]

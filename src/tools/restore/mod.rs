@@ -113,6 +113,7 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     // Version 0 marks a static configuration: a copy at other addresses must not look for the members of the original.
     let members = targets.iter().find_map(|target| target.members.clone()).or_else(|| members_in(&database));
     let members = members.map(|members| Ensemble::new(0, members.servers().map(|(_, server)| server.clone())));
+    let has_other_members = members.as_ref().is_some_and(|members| members.servers().count() > targets.len());
     let kept = write_to_all(
         &targets,
         &mut database,
@@ -126,6 +127,12 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     }
     for old in kept {
         print_text(&format!("the old files are in {}\n", old.display()));
+    }
+    if has_other_members {
+        print_text(
+            "restore every member to the same point before you start any: if the members that you skip are a majority, they \
+             can undo the restore\n",
+        );
     }
     Ok(ExitCode::SUCCESS)
 }
