@@ -157,7 +157,27 @@ fn each_protection_outlasts_each_maintenance_action_or_is_named() {
 
     let printed = it.offline("restore early --force --old-protections");
     it.site.wait_until_healthy();
+    assert!(printed.lines().any(|line| line.contains("revokedClient.") && line.contains(" goes back: ")), "{printed}");
     assert!(printed.contains("this revocation is undone") && it.holding(1) == [false; 5], "{printed}");
+}
+
+#[test]
+fn a_revocation_that_a_survivor_gains_does_not_go_back() {
+    let mut site = Site::start("");
+    site.succeed("cert client stolen --superuser");
+    site.succeed("config set maxCnxns=99");
+    eventually("server 1 has saved its copy", || site.path("data/1/version-2/sharedSettings").exists().then_some(()));
+    site.stop(1, Signal::TERM);
+    eventually("a leader", || site.run_as("admin", "cli sync /").status.success().then_some(()));
+    site.succeed("cert revoke stolen --force");
+    [2, 3].into_iter().for_each(|id| site.stop(id, Signal::TERM));
+
+    site.succeed("recover --config installed/2/zoo.cfg --yes");
+    fs::write(site.path("archive"), site.run_as("admin", "recover --config installed/2/zoo.cfg --send").stdout)
+        .unwrap();
+    let mut receive = site.command_as("admin", "recover --config installed/1/zoo.cfg --receive 1 --yes");
+    let printed = said(&receive.stdin(fs::File::open(site.path("archive")).unwrap()).output().unwrap());
+    assert!(printed.contains(" changes: (not set) -> ") && !printed.contains("goes back"), "{printed}");
 }
 
 #[test]

@@ -122,8 +122,11 @@ impl NewestProtections {
             let taken = result.values.only_protections();
             lines.extend(taken.iter().map(|(key, _)| format!("  the target gets {key}")));
         }
-        let before = &target.unwrap_or(source).settings.values;
-        lines.extend(describe_changes(before, &restored.values, &result.values));
+        let replaced = target.unwrap_or(source);
+        let before = &replaced.settings.values;
+        // A server that was behind gets newer settings from the database, not older ones.
+        let is_step_back = replaced.is_newer_than(&in_database);
+        lines.extend(describe_changes(before, &restored.values, &result.values, is_step_back));
         let others = self.targets.iter().map(|(place, found)| (place.as_str(), found));
         for (place, other) in others.chain([("the source", source)]) {
             let is_outdated = target.is_some_and(|target| target.settings.history.includes(&other.settings.history));
@@ -145,8 +148,14 @@ impl NewestProtections {
     }
 }
 
-/// A line for each key that does not go back to its `restored` value, and for each that changes.
-fn describe_changes(before: &SharedSettings, restored: &SharedSettings, result: &SharedSettings) -> Vec<String> {
+/// A line for each key that does not go back to its `restored` value, and for each that changes. `is_step_back` says
+/// whether `restored` is older than `before`.
+fn describe_changes(
+    before: &SharedSettings,
+    restored: &SharedSettings,
+    result: &SharedSettings,
+    is_step_back: bool,
+) -> Vec<String> {
     let mut lines = Vec::new();
     for key in restored.differences(result).filter(|key| before.get(key) == result.get(key)) {
         lines.push(match result.get(key) {
@@ -157,7 +166,7 @@ fn describe_changes(before: &SharedSettings, restored: &SharedSettings, result: 
     let strictest = result.with_revocations_of(before);
     for key in before.differences(result) {
         let warning = if strictest.get(key) == result.get(key) { "" } else { "; this revocation is undone" };
-        let verb = if result.get(key) == restored.get(key) { "goes back" } else { "changes" };
+        let verb = if is_step_back && result.get(key) == restored.get(key) { "goes back" } else { "changes" };
         lines.push(format!("  {key} {verb}: {} -> {}{warning}", shown(before, key), shown(result, key)));
     }
     lines
