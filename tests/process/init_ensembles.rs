@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::symlink;
 use std::process::Command;
+use std::process::Stdio;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI32};
 use std::time::Duration;
@@ -196,14 +197,21 @@ fn a_forgotten_member_is_named_until_it_is_back_or_replaced() {
     let [quorum, election] = [1, 2].map(|kind| site.client_address(4).port() + kind * SERVERS_MAX);
     let entry = format!("3={}:{quorum}:{election}", site.host(4).name());
     let replace = format!("member replace 3 {entry}");
-    assert!(site.install(&format!("cert server {entry}")).contains(&replace));
+    let steps = site.install(&format!("cert server {entry}"));
+    assert!(steps.split_once(&replace).is_some_and(|(_, later)| later.contains("start")), "{steps}");
     assert!(refusal(&site, "cert check --wait 0").contains(&replace));
     assert!(site.install("cert reinstall 3").contains(&replace));
     // On one address, the successor would answer at the old client port, as if the old server still ran.
     if has_own_hosts() {
         symlink("3", site.path("installed/4")).expect("linked");
+        let mut command = site.command_as("admin", &replace);
+        let replacing = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("started");
+        eventually("the successor has an entry", || {
+            said(&site.run_as("admin", "member list")).contains(&*site.host(4).name()).then_some(())
+        });
         site.launch(4);
-        assert!(!site.succeed(&replace).contains("does not match"));
+        let output = replacing.wait_with_output().expect("ended");
+        assert!(output.status.success() && !said(&output).contains("does not match"), "{}", said(&output));
         site.succeed("cert check --wait 120");
     }
 }

@@ -254,15 +254,20 @@ fn add_server(mut ensemble: EnsembleDirectory, args: &CertServerArgs) -> anyhow:
             steps.text()
         ));
     }
-    steps.install(&inventory, &ids, &root);
     let replaced = inventory.member(server.id);
-    let title = match replaced {
-        Some(_) => "Stop the old server with this ID, and replace it. The members may refuse the new one until then:",
-        None => "Add it to the ensemble. The members may refuse it until then:",
-    };
     let admin = inventory.clients.iter().find(|client| client.super_user && !client.revoked);
     let login = admin.map(|admin| use_client(&join(&root, &admin.directory())));
-    steps.add(title, login.into_iter().chain([server.join_command(replaced.as_ref())]).collect());
+    let join_commands = login.into_iter().chain([server.join_command(replaced.as_ref())]).collect();
+    if replaced.is_some() {
+        // A new server that ran first would follow under the old entry, and be taken for the old server.
+        let title = "Stop the old server with this ID, and replace it. The command waits for the new server, so go on in \
+                     another terminal:";
+        steps.add(title, join_commands);
+        steps.install(&inventory, &ids, &root);
+    } else {
+        steps.install(&inventory, &ids, &root);
+        steps.add("Add it to the ensemble. The members may refuse it until then:", join_commands);
+    }
     Ok(format!(
         "{written}\n{}\nThen add {} to the clients' connection strings.\n",
         steps.text(),
