@@ -49,6 +49,7 @@ OVERTIME_SECONDS_MAX = 300
 KILLS_MAX = 3 * 25
 # Damaged files are logged as errors, so ensemble.BUG_LINES does not fit.
 BUG_LINES = re.compile(r"panicked|something is missing|out of its turn")
+BLOCK_BYTES = 4096
 FILE_KINDS = ("log", "snapshot")
 SCRUB_METRIC = "file_damage_found"
 
@@ -112,9 +113,13 @@ def flip_bit(member: Member, kind: str, rng: random.Random) -> int | None:
                     records.append((record_zxid, range(at, end)))
                 at = end
             # Damage at the very end would look like a write that a crash has interrupted.
-            if len(records) < 2:
+            earlier = records[:len(records) // 2]
+            # A running server writes its last block again with each txn, which would undo the damage.
+            last_block = at - at % BLOCK_BYTES
+            lasting = [(record_zxid, span) for record_zxid, span in earlier if span.stop <= last_block]
+            if not lasting:
                 return None
-            zxid, places = rng.choice(records[:len(records) // 2])
+            zxid, places = rng.choice(lasting)
         if not places:
             return None
         with path.open("r+b", buffering=0) as f:
