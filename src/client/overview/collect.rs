@@ -307,13 +307,13 @@ async fn addresses(host: &str) -> Vec<IpAddr> {
 
 /// One entry for each member, by id, then servers that belong to no ensemble.
 fn combine(asked: Vec<Asked>) -> Vec<Asked> {
-    let standing = |one: &Asked| one.info().map(|info| info.role.has_quorum());
+    let response_rank = |one: &Asked| one.info().map(|info| info.role.has_quorum());
     let mut by_id = BTreeMap::<_, Asked>::new();
     let mut others: Vec<Asked> = Vec::new();
     for one in asked {
         match one.id.map(|id| (id, by_id.get_mut(&id))) {
-            // The same member can have been asked twice. A response replaces an error, and one from within a quorum any other.
-            Some((_, Some(before))) if standing(before) < standing(&one) => {
+            // The same member can have been asked twice. An error ranks lowest, and a response from within a quorum highest.
+            Some((_, Some(before))) if response_rank(before) < response_rank(&one) => {
                 *before = Asked { named: before.named || one.named, ..one };
             }
             Some((_, Some(before))) => before.named |= one.named,

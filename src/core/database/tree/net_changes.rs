@@ -210,7 +210,9 @@ impl<'a> ChangeSearch<'a> {
         self.found.sort_unstable_by_key(|change| Reverse((change.last, change.znode, change.event as u8)));
         self.found.dedup_by_key(|change| (change.znode, change.event));
         let mut events = Vec::new();
-        let (mut changes, mut bytes, mut hidden_bytes) = (0, 0, 0);
+        let mut changes = 0;
+        let mut bytes = 0;
+        let mut hidden_bytes = 0;
         for FoundChange { last, zxid, znode, event } in self.found {
             if changes == CHANGES_MAX || bytes > PATH_BYTES_MAX || hidden_bytes > HIDDEN_BYTES_MAX {
                 self.is_complete = false;
