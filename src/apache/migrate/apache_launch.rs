@@ -97,7 +97,7 @@ impl RunningApache {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
             name == "zookeeper.jar" || ApacheRelease::of_jar(&name).is_some()
         };
-        self.process.open_files().into_iter().find(is_servers)
+        self.process.open_files().into_iter().map(|open| open.name).find(is_servers)
     }
 }
 

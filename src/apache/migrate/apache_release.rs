@@ -10,8 +10,8 @@ use super::processes::{RunningProcess, is_same_file};
 use super::report::MigrationReport;
 use crate::client::overview::{Endpoint, four_letter_word};
 use crate::config::Config;
-use crate::database::tree::Tree;
-use crate::wire::ids::Sid;
+use crate::database::tree::{SettingsZnode, Tree};
+use crate::wire::ids::{Sid, Zxid};
 use crate::wire::proto::Perms;
 
 /// Debian's jar has no version in its name, but a link to it has.
@@ -114,6 +114,7 @@ impl fmt::Display for ApacheRelease {
 pub(super) struct ServerAnswer {
     pub(super) release: Option<ApacheRelease>,
     pub(super) is_standalone: Option<bool>,
+    pub(super) last_zxid: Option<Zxid>,
 }
 
 impl ServerAnswer {
@@ -136,6 +137,7 @@ impl ServerAnswer {
         Self {
             release: field("Zookeeper version: ").and_then(ApacheRelease::parse),
             is_standalone: field("Mode: ").map(|mode| mode == "standalone"),
+            last_zxid: field("Zxid: 0x").and_then(Zxid::from_digits),
         }
     }
 }
@@ -152,7 +154,9 @@ impl UnreadableZnodes {
     pub(super) fn of(tree: &Tree) -> Self {
         let mut found = Self::default();
         for (path, znode) in tree.walk_paths() {
-            if znode.world_perms().intersects(Perms::READ) {
+            // No application creates anything below zkd's own znodes.
+            let is_own = [SettingsZnode::PARENT, SettingsZnode::PATH].contains(&path.as_str());
+            if is_own || znode.world_perms().intersects(Perms::READ) {
                 continue;
             }
             found.count += 1;

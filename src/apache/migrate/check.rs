@@ -15,7 +15,7 @@ use super::fix::copies;
 use super::logins::{check_certificates, check_sasl};
 use super::report::{Detail, KeysByEffect, MigrationReport};
 use super::takeover::{Subject, Takeover};
-use super::{java_only, ports, rollback, shared_settings};
+use super::{java_only, live_data, ports, rollback, shared_settings};
 use crate::config::{Config, JavaProperties, SettingEffect, is_unknown_security_key, key_value};
 use crate::server::config_files::{load_with, read, read_logins, server_properties};
 
@@ -73,6 +73,9 @@ impl Takeover<'_> {
         let system = server_properties(&|name| self.zkd.variables.get(name).cloned());
         let (config, is_valid) =
             load_all_that_is_valid(&self.file, &self.text, &self.overrides(), &system, &mut report);
+        // Before the files are read, so that they are at least as new as the answer.
+        let answer =
+            self.apache.running().map(|server| ServerAnswer::ask(&server.process, &config)).unwrap_or_default();
         let tree = if is_valid { check_server(&config, &mut report) } else { TreeFindings::default() };
         if self.subject == Subject::File && report.data.is_some() {
             // This may be an emptied member, whose options nobody has seen.
@@ -88,7 +91,7 @@ impl Takeover<'_> {
         let overrides = self.check_service(&config, &mut report);
         let mut release = None;
         if self.subject == Subject::Apache {
-            release = self.check_apache(&config, &tree, &mut report);
+            release = self.check_apache(&config, &answer, &tree, &mut report);
             if self.knows_options() {
                 shared_settings::report(&config, &tree.shared, &mut report);
             }
@@ -210,13 +213,15 @@ impl Takeover<'_> {
     fn check_apache(
         &self,
         config: &Config,
+        answer: &ServerAnswer,
         tree: &TreeFindings,
         report: &mut MigrationReport,
     ) -> Option<ApacheRelease> {
-        let mut answer = ServerAnswer::default();
         if let Some(server) = self.apache.running() {
-            answer = ServerAnswer::ask(&server.process, config);
-            self.check_process(server, &answer, config, report);
+            self.check_process(server, answer, config, report);
+            if let Some(loaded) = tree.last_zxid {
+                report.problems.extend(live_data::missing_data(&server.process, answer, loaded, config));
+            }
         }
         let release = answer.release.or_else(|| ApacheRelease::of_files(&self.apache));
         report.apache_release = release.map(|release| release.to_string());

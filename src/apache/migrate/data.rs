@@ -22,7 +22,7 @@ use crate::disk::{OpenError, ReadOnlyDisk};
 use crate::metrics::{SettingsTrust, Warning};
 use crate::replication::peer::DatabaseLoader;
 use crate::server::node::{ServerSettings, recovery_advice};
-use crate::wire::ids::SessionId;
+use crate::wire::ids::{SessionId, Zxid};
 
 /// What other parts of the check need to know about the tree.
 #[derive(Default)]
@@ -30,6 +30,8 @@ pub(super) struct TreeFindings {
     /// The shared settings that a starting server would have, from the tree and from its own copy.
     pub(super) shared: SharedSettings,
     pub(super) unreadable: UnreadableZnodes,
+    /// `None` if the data could not be loaded.
+    pub(super) last_zxid: Option<Zxid>,
 }
 
 /// Checks the settings and the data. Logins are checked separately, so that a missing keytab hides nothing.
@@ -144,7 +146,7 @@ fn check_data(
     }
     data.changes_at_start = disk.changes();
     report.data = Some(data);
-    Ok(TreeFindings { shared, unreadable: UnreadableZnodes::of(database.tree()) })
+    Ok(TreeFindings { shared, unreadable: UnreadableZnodes::of(database.tree()), last_zxid: Some(recovered.last_zxid) })
 }
 
 /// Returns the shared settings as a starting server would find them, and reports if they are damaged.

@@ -11,6 +11,7 @@ mod cron_jobs;
 mod data;
 mod fix;
 mod java_only;
+mod live_data;
 mod logins;
 mod next_steps;
 mod ports;

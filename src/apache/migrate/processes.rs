@@ -68,6 +68,14 @@ pub(super) fn is_same_file(one: &Path, other: &Path) -> bool {
     }
 }
 
+/// A file or socket that a process has open.
+pub(super) struct OpenFile {
+    /// As the process knows it. Linux appends " (deleted)" to the name of a file that is gone.
+    pub(super) name: PathBuf,
+    /// Leads to the file itself, wherever it is now.
+    pub(super) descriptor: PathBuf,
+}
+
 /// A process of this host.
 #[derive(Clone, Debug)]
 pub(super) struct RunningProcess {
@@ -160,14 +168,14 @@ impl RunningProcess {
         fs::read_dir(format!("/proc/{}/fd", self.id)).into_iter().flatten().flatten().map(|entry| entry.path())
     }
 
-    /// The names of its open files and sockets.
-    pub(super) fn open_files(&self) -> Vec<PathBuf> {
-        self.descriptors().filter_map(|descriptor| fs::read_link(descriptor).ok()).collect()
+    pub(super) fn open_files(&self) -> Vec<OpenFile> {
+        let open = |descriptor| Some(OpenFile { name: fs::read_link(&descriptor).ok()?, descriptor });
+        self.descriptors().filter_map(open).collect()
     }
 
     /// The listening TCP ports in its network, and for each whether this process has it.
     pub(super) fn listeners(&self) -> BTreeMap<u16, bool> {
-        let own = self.open_files();
+        let own: Vec<_> = self.open_files().into_iter().map(|open| open.name).collect();
         let tables = ["net/tcp", "net/tcp6"].map(|name| self.read(name).unwrap_or_default());
         let mut ports = BTreeMap::new();
         for line in tables.iter().flat_map(|table| table.lines()) {
