@@ -20,5 +20,5 @@ pub use kerberos_check::{ClientFindings, check_kerberos_client};
 pub use kerberos_files::{KerberosCredentials, kerberos_credentials, krb5_conf};
 pub(crate) use random::secret_bytes;
 pub use ticket_cache::CacheLocation;
-pub(crate) use tls::EXPIRY_NOTICE_S;
 pub use tls::{ClientTls, QuorumTls, Stream, Tls, TlsError, TlsMode, explain_for_user, is_not_tls, is_tls_error};
+pub(crate) use tls::{EXPIRY_NOTICE_S, is_refusal};

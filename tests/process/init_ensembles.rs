@@ -249,3 +249,28 @@ fn the_wait_of_a_rolling_restart_fails_while_a_member_would_restart_with_a_bad_c
     fs::copy(site.path("zkd-ensemble/1/server.pem"), &own).expect("copied");
     eventually("the warning ends", || (!said(&site.run_as("admin", "status")).contains("certificate")).then_some(()));
 }
+
+#[test]
+fn status_names_a_member_whose_client_port_rejects_a_certificate_that_the_others_accept() {
+    let mut site = Site::start("");
+    site.wait_until_healthy();
+    site.succeed("init stranger --output other");
+    let trust_store = site.path("installed/1/client-cas.pem");
+    let foreign = fs::read(site.path("other/stranger/client-cas.pem")).expect("written");
+    let own = fs::read(&trust_store).expect("installed");
+    let mut status_with = |authorities: &[u8]| {
+        site.stop(1, Signal::TERM);
+        fs::write(&trust_store, authorities).expect("written");
+        site.launch(1);
+        site.wait_until_running_members_serve();
+        site.run_as("admin", "status")
+    };
+
+    let replaced = status_with(&foreign);
+    let text = said(&replaced);
+    assert!(replaced.status.code() == Some(3) && text.contains("Server 1 locks this client out"), "{text}");
+    assert!(!text.contains("does not answer"), "{text}");
+
+    let appended = said(&status_with(&[own, foreign].concat()));
+    assert!(!appended.contains("locks this client out"), "{appended}");
+}

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::{Endpoint, MemberInfo, Route};
 use crate::client::admin::{AdminError, AdminUrl, Connector};
 use crate::replication::peer::Mode;
-use crate::security::{Stream, explain_for_user, is_not_tls, is_tls_error};
+use crate::security::{Stream, explain_for_user, is_not_tls, is_refusal, is_tls_error};
 use crate::sockets::resolve::locate;
 
 /// By default, a server that does not respond within this time is reported as unreachable.
@@ -46,6 +46,9 @@ pub enum NoResponse {
     /// The port has responded to a TLS handshake in another protocol.
     #[error("this port does not speak TLS")]
     NotTls,
+    /// The server has rejected this client's certificate, or demands one.
+    #[error("{0}")]
+    RejectsCertificate(String),
     /// The response is from another member than the one that was meant.
     #[error("server {0} is at its address")]
     OtherServer(i64),
@@ -62,6 +65,8 @@ impl NoResponse {
     pub(in crate::client) fn of_exchange(error: &io::Error) -> Self {
         if is_not_tls(error) {
             Self::NotTls
+        } else if is_refusal(error) {
+            Self::RejectsCertificate(explain_for_user(error))
         } else if is_tls_error(error) || error.kind() == ErrorKind::PermissionDenied {
             Self::Other(explain_for_user(error))
         } else {

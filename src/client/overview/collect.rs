@@ -49,6 +49,10 @@ impl Asked {
         self.answer.as_ref().ok().map(|reached| &reached.info)
     }
 
+    fn has_answered_tls_client(&self) -> bool {
+        matches!(&self.answer, Ok(Reached { client: Some(Endpoint { tls: Some(_), .. }), .. }))
+    }
+
     /// Whether it was asked where the other members expect this one.
     fn is_at(&self, member: &KnownMember) -> bool {
         let place = self.routes.first().map(Route::place);
@@ -98,11 +102,29 @@ async fn complete(connector: &Connector, mut asked: Vec<Asked>, configured: &[Kn
     let mut asked = combine(asked);
     replace_failed_guesses(&mut asked, &known);
     let lags: Vec<_> = asked.iter().map(|one| lag(one, &asked)).collect();
-    let mut members = join_all(asked.into_iter().map(|one| member(connector, one, &known))).await;
+    let is_trusted = asked.iter().any(Asked::has_answered_tls_client);
+    let mut members = join_all(asked.into_iter().map(|one| async {
+        let may_reject = is_trusted && one.answer.is_ok() && !one.has_answered_tls_client();
+        let mut member = member(connector, one, &known).await;
+        if may_reject {
+            member.rejects_caller = rejection_at_client_port(connector, &member).await;
+        }
+        member
+    }))
+    .await;
     for (member, lag) in members.iter_mut().zip(lags) {
         member.behind = lag;
     }
     Overview { verdict: judge_named(&members, &known), members, known }
+}
+
+/// A member that answers at its admin port may still lock out its clients, because the two ports have different trust stores.
+async fn rejection_at_client_port(connector: &Connector, member: &Member) -> Option<String> {
+    let Endpoint { host, port, .. } = member.client.clone().filter(|endpoint| endpoint.tls.is_some())?;
+    match ask(connector, &Route::Client { host, port, secure: true }, "").await {
+        Err(NoResponse::RejectsCertificate(why)) => Some(why),
+        _ => None,
+    }
 }
 
 /// Whether a server that has answered with this id may not be that member. Usually it is, at whatever address the user has
@@ -268,8 +290,10 @@ async fn identify(asked: &mut [Asked]) {
         }
     }
     for (one, own) in nameless.iter_mut().zip(of_nameless) {
-        let candidates =
-            members.iter().zip(&of_members).filter(|(member, _)| member.answer.is_ok() == one.answer.is_ok());
+        // A member can reject a client at one port, and answer it at another.
+        let is_rejected = matches!(one.answer, Err(NoResponse::RejectsCertificate(_)));
+        let behaves_alike = |member: &Asked| is_rejected || member.answer.is_ok() == one.answer.is_ok();
+        let candidates = members.iter().zip(&of_members).filter(|(member, _)| behaves_alike(member));
         let mut same = candidates.filter(|(_, sockets)| sockets.iter().any(|socket| own.contains(socket)));
         one.id = same.next().and_then(|(member, _)| member.id);
     }
@@ -425,6 +449,7 @@ async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> M
         absence,
         named,
         client,
+        rejects_caller: None,
         admin,
         behind: None,
         info,

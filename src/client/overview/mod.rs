@@ -149,6 +149,9 @@ pub struct Member {
     /// Its client port, if that is known and can be used from here.
     #[serde(skip)]
     pub client: Option<Endpoint>,
+    /// Why its client port rejects the caller's certificate, if another member's accepts that.
+    #[serde(skip)]
+    pub rejects_caller: Option<String>,
     /// Its admin server, if that is known and can be used from here.
     #[cfg_attr(test, ts(as = "Option<String>"))]
     pub admin: Option<AdminUrl>,

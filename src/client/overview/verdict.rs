@@ -325,6 +325,9 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<Finding> {
         let text = format!("follows server {followed}, not server {leader}; if this lasts, there are two ensembles");
         say(Subject::Service, Warning, &text);
     }
+    if let Some(why) = &member.rejects_caller {
+        say(Subject::Service, Warning, &format!("locks this client out, unlike other members: {why}"));
+    }
     if info.draining {
         say(Subject::Service, Warning, "is draining; `zkd member drain` says whether it may be stopped");
     }
