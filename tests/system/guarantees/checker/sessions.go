@@ -129,10 +129,6 @@ func judgedSessions(h *History) (sessions []*session) {
 }
 
 func checkLiveSession(h *History, v *Verdict) {
-	times := map[int64]int64{}
-	for _, txn := range h.log.txns {
-		times[txn.zxid] = h.sinceBeginning(txn.time)
-	}
 	for _, s := range judgedSessions(h) {
 		if s.records[len(s.records)-1].Call-s.records[0].Call > s.timeout {
 			v.Cases++
@@ -143,9 +139,10 @@ func checkLiveSession(h *History, v *Verdict) {
 		// By this time a server that works has read a request, and has told the leader.
 		delay := s.timeout * 3 / 8
 		for _, contact := range s.contacts(delay) {
-			// A server that is cut off or paused cannot speak for its clients. This one has applied a later txn in time.
+			// A server that is cut off or paused cannot speak for its clients. This one has passed a later write to the leader in time.
+			// That it applies txns would not show this: after a partition, TCP can resume one direction seconds before the other.
 			at := slices.IndexFunc(h.records, func(r *Record) bool {
-				return r.Server == contact.Server && r.showsState() && r.Return < s.expiredAt && times[r.Zxid] > contact.Call+delay
+				return r.Server == contact.Server && r.isWrite() && r.isDecided() && r.Call > contact.Call+delay && r.Return < s.expiredAt
 			})
 			if at >= 0 {
 				silence, timeout := time.Duration(s.expiredAt-contact.Call), time.Duration(s.timeout)
