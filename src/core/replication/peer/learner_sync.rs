@@ -74,7 +74,8 @@ pub(super) fn synchronise_waiting(learners: &mut LearnerHandlers, core: &mut Cor
     rejected
 }
 
-/// Whether a learner whose log ends at `zxid` has to wait until this server has applied more than `last`.
+/// Whether a learner whose log ends at `zxid` has to wait: for the epoch's establishment, or until this server has applied more than
+/// `last`.
 fn has_to_wait(
     learners: &LearnerHandlers,
     learner: &LearnerHandler,
@@ -83,6 +84,13 @@ fn has_to_wait(
     last: Zxid,
     epoch: Zxid,
 ) -> bool {
+    // If the epoch is never established, a server that has joined it is newer than all that have not. Unless it may lead, it would
+    // block every candidate whose quorum needs it.
+    let is_established = core.role_status.epoch > 0;
+    let may_lead = learner.follower().is_some_and(|sid| core.membership().may_lead(sid));
+    if !is_established && !may_lead {
+        return true;
+    }
     // An Apache server waits until this one has overtaken it, unless there is no quorum without it.
     if has_more(learner, zxid, last) {
         // The epoch's first txn is no reason to wait: a snapshot from an earlier attempt has that zxid.
