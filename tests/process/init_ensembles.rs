@@ -15,7 +15,7 @@ use zkd::wire::proto::ErrorCode;
 
 use crate::support::hosts::{has_own_hosts, resolve_host_names};
 use crate::support::site::{SERVERS_MAX, Site, StopFlag, copy_files, said};
-use crate::support::{self, eventually};
+use crate::support::{self, command, eventually};
 
 #[test]
 fn only_the_superuser_operates_and_only_members_join() {
@@ -258,6 +258,7 @@ fn status_names_a_member_whose_client_port_rejects_a_certificate_that_the_others
     let trust_store = site.path("installed/1/client-cas.pem");
     let foreign = fs::read(site.path("other/stranger/client-cas.pem")).expect("written");
     let own = fs::read(&trust_store).expect("installed");
+    let config_of_second = site.path("installed/2/zoo.cfg");
     let mut status_with = |authorities: &[u8]| {
         site.stop(1, Signal::TERM);
         fs::write(&trust_store, authorities).expect("written");
@@ -271,6 +272,12 @@ fn status_names_a_member_whose_client_port_rejects_a_certificate_that_the_others
     assert!(replaced.status.code() == Some(3) && text.contains("Server 1 locks this client out"), "{text}");
     assert!(!text.contains("does not answer"), "{text}");
 
-    let appended = said(&status_with(&[own, foreign].concat()));
+    let appended = said(&status_with(&[own, foreign.clone()].concat()));
     assert!(!appended.contains("locks this client out"), "{appended}");
+
+    // A member's own certificate is no client's, so the wait of a rolling restart must not stop for it.
+    status_with(&foreign);
+    let on_host =
+        said(&command(&["status", "--wait", "0", "--server"]).arg(config_of_second).output().expect("zkd runs"));
+    assert!(on_host.contains("  leader  ") && !on_host.contains("locks this client out"), "{on_host}");
 }

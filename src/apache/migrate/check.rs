@@ -221,6 +221,10 @@ impl Takeover<'_> {
             self.check_process(server, answer, config, report);
             if let Some(loaded) = tree.last_zxid {
                 report.problems.extend(live_data::missing_data(&server.process, answer, loaded, config));
+            } else if tree.has_failed
+                && let Some(warning) = live_data::before_repair(config)
+            {
+                report.problems.insert(0, warning);
             }
         }
         let release = answer.release.or_else(|| ApacheRelease::of_files(&self.apache));

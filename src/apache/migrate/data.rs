@@ -32,6 +32,8 @@ pub(super) struct TreeFindings {
     pub(super) unreadable: UnreadableZnodes,
     /// `None` if the data could not be loaded.
     pub(super) last_zxid: Option<Zxid>,
+    /// Whether loading was tried, and has failed.
+    pub(super) has_failed: bool,
 }
 
 /// Checks the settings and the data. Logins are checked separately, so that a missing keytab hides nothing.
@@ -55,9 +57,10 @@ pub(super) fn check_server(config: &Config, report: &mut MigrationReport) -> Tre
         secrets.chain(config.texts_to_match(|by| !matches!(by, MatchBy::Fingerprint(_)))).collect();
     let notes = config.notes.iter().filter(|note| note.level == NoteLevel::Warning).map(|note| note.text.clone());
     report.notes.extend(notes.filter(|text| !report.keys.ignored.contains(text) && !report.problems.contains(text)));
-    check_data(&settings, config, report)
-        .map_err(|problem| report.problems.push(format!("{problem:#}")))
-        .unwrap_or_default()
+    check_data(&settings, config, report).unwrap_or_else(|problem| {
+        report.problems.push(format!("{problem:#}"));
+        TreeFindings { has_failed: true, ..TreeFindings::default() }
+    })
 }
 
 fn describe_server(config: &Config) -> String {
@@ -146,7 +149,12 @@ fn check_data(
     }
     data.changes_at_start = disk.changes();
     report.data = Some(data);
-    Ok(TreeFindings { shared, unreadable: UnreadableZnodes::of(database.tree()), last_zxid: Some(recovered.last_zxid) })
+    Ok(TreeFindings {
+        shared,
+        unreadable: UnreadableZnodes::of(database.tree()),
+        last_zxid: Some(recovered.last_zxid),
+        has_failed: false,
+    })
 }
 
 /// Returns the shared settings as a starting server would find them, and reports if they are damaged.

@@ -11,7 +11,9 @@ use crate::config::Config;
 use crate::database::storage::log_files::LogFile;
 use crate::wire::ids::Zxid;
 
-/// The problem if zkd would start without some of the server's data.
+const EXPORT: &str = "do not stop Apache before you have saved its data with `zkd export HOST:PORT >FILE`";
+
+/// The problem if zkd would start without some of the server's data, or if that cannot be ruled out.
 ///
 /// `answer` must be older than `loaded`, the last zxid in the files, because the server may be writing.
 pub(super) fn missing_data(
@@ -21,6 +23,8 @@ pub(super) fn missing_data(
     config: &Config,
 ) -> Option<String> {
     let directory = config.log_dir().join("version-2");
+    let has_client_port =
+        [config.client_port, config.tls.client_port].into_iter().flatten().any(|port| process.listens_on(port));
     let sign = match (current_log(process), answer.last_zxid) {
         (Some((log, open)), _) if !is_same_file(&open.descriptor, &directory.join(&log.name)) => {
             format!("Apache writes to {}, which is not in {}", open.name.display(), directory.display())
@@ -29,14 +33,26 @@ pub(super) fn missing_data(
         (_, Some(served)) if answer.is_standalone == Some(true) && served > loaded => {
             format!("Apache has data up to zxid {served}, but the files in {} end at {loaded}", directory.display())
         }
+        // A new session is a txn, so it opens a log. A member would get what it lacks from its leader.
+        (None, None) if has_client_port && !config.is_distributed() => {
+            let text = "the check cannot see whether the files have all of Apache's data, because Apache has logged nothing since \
+                        its start, and does not answer srvr without TLS; connect any client to it, and check again";
+            return Some(text.to_owned());
+        }
         _ => return None,
     };
     let rescue = if config.is_distributed() {
         "restart this member with an empty version-2 while all others are up, so that it gets the leader's data"
     } else {
-        "do not stop Apache before you have saved its data with `zkd export`"
+        EXPORT
     };
     Some(format!("{sign}, so zkd would lack data; correct dataDir and dataLogDir, or, if files were deleted, {rescue}"))
+}
+
+/// What must come before any repair of files that do not load. A member has the other members' copies.
+pub(super) fn before_repair(config: &Config) -> Option<String> {
+    (!config.is_distributed())
+        .then(|| format!("the files cannot be loaded, and the running Apache may have the only whole copy; change no file, and {EXPORT}"))
 }
 
 /// The newest txn log that the process has open. There is none before its first write.

@@ -43,6 +43,8 @@ pub struct Connector {
     pub client_tls: Option<Arc<ClientTls>>,
     /// TLS for admin servers. Without it, HTTPS trusts the CAs of this system.
     pub admin_tls: Option<Arc<ClientTls>>,
+    /// Whether the certificates are a server's own, which other servers' client ports need not accept.
+    pub has_servers_certificates: bool,
     /// Whether client ports without TLS must not be used.
     pub requires_tls: bool,
     /// Whether a password must not go to another machine without TLS.
@@ -110,7 +112,7 @@ impl Connector {
             loaded.map(Arc::new).map_err(|error| failure = Some(error)).ok()
         };
         let (client_tls, admin_tls) = (load(&config.client), load(&config.quorum_settings));
-        (Self { client_tls, admin_tls, ..Self::default() }, failure)
+        (Self { client_tls, admin_tls, has_servers_certificates: true, ..Self::default() }, failure)
     }
 
     /// The same, with another login.

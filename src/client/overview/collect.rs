@@ -102,7 +102,7 @@ async fn complete(connector: &Connector, mut asked: Vec<Asked>, configured: &[Kn
     let mut asked = combine(asked);
     replace_failed_guesses(&mut asked, &known);
     let lags: Vec<_> = asked.iter().map(|one| lag(one, &asked)).collect();
-    let is_trusted = asked.iter().any(Asked::has_answered_tls_client);
+    let is_trusted = !connector.has_servers_certificates && asked.iter().any(Asked::has_answered_tls_client);
     let mut members = join_all(asked.into_iter().map(|one| async {
         let may_reject = is_trusted && one.answer.is_ok() && !one.has_answered_tls_client();
         let mut member = member(connector, one, &known).await;

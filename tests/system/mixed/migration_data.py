@@ -5,16 +5,20 @@
     busy     servers that write and begin new logs during the check are ready
     deleted  a cleanup job has deleted the files of a standalone server, or of a member
     edited   zoo.cfg names an older copy of the data, and Apache has no log open
+    secure   Apache has no log open, and no port without TLS at which it could be asked
 """
 import json
 import shutil
 import subprocess
 import sys
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from support.certificates import Authority, store_settings
 from support.client import Client
 from support.ensemble import Ensemble, apache39
+from support.ports import reserve_port
 from support.program import argument_parser, run_parts
 from support.servers import Apache39
 
@@ -38,7 +42,7 @@ def expect_ready(zkd, server):
 
 def expect_problem(zkd, server, *texts):
     found = problems(zkd, server)
-    assert len(found) == 1 and all(text in found[0] for text in texts), found
+    assert found and all(text in found[0] for text in texts), found
 
 
 def create(server, path):
@@ -81,9 +85,14 @@ def check_deleted(zkd):
     with Apache39() as server:
         create(server, "/only-in-memory")
         delete(server, "log.*")
-        expect_problem(zkd, server, "log.1 (deleted)", "`zkd export`")
+        expect_problem(zkd, server, "log.1 (deleted)", "zkd export")
         delete(server, "snapshot.*")
         expect_problem(zkd, server, "log.1 (deleted)")
+    with Apache39() as server:
+        create(server, "/logged")
+        delete(server, "snapshot.*")
+        # The advice for files that do not load would discard data.
+        expect_problem(zkd, server, "change no file", "zkd export")
     with Ensemble(apache39) as ensemble:
         leader = ensemble.wait_for_roles().server
         create(leader, "/everywhere")
@@ -110,9 +119,25 @@ def check_edited(zkd):
     return "edited: a file that names an older copy is not ready, even if Apache has not written since its start"
 
 
+def check_secure(zkd):
+    with tempfile.TemporaryDirectory(prefix="zk-test-") as directory:
+        authority = Authority(directory)
+        tls = {"secureClientPort": str(reserve_port()), "serverCnxnFactory": "org.apache.zookeeper.server.NettyServerCnxnFactory",
+               **store_settings(authority.issue("server", "/CN=localhost"), authority.pem)}
+        with Apache39(extra=tls) as server:
+            # The test keeps the plain port, and hides it from the check.
+            config = Path(server.work, "zoo.cfg")
+            config.write_text(config.read_text().replace("clientPort=%d\n" % server.port, ""))
+            expect_problem(zkd, server, "connect any client")
+            create(server, "/opens-a-log")
+            expect_ready(zkd, server)
+    return "secure: a server that cannot be asked is ready once it has a log open"
+
+
 def main():
     options = argument_parser(__doc__, with_parts=True).parse_args()
-    run_parts({"busy": check_busy, "deleted": check_deleted, "edited": check_edited}, options.only, options.zkd)
+    parts = {"busy": check_busy, "deleted": check_deleted, "edited": check_edited, "secure": check_secure}
+    run_parts(parts, options.only, options.zkd)
     return 0
 
 
