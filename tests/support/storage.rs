@@ -43,6 +43,8 @@ pub(crate) struct Storage {
     pub(super) snapshots: Vec<SnapshotJob>,
     /// The work on files that is under way, and what waits for it.
     pub(crate) file_queue: VecDeque<Output>,
+    /// A running server loads its files by the same rules as at its start.
+    recovery: RecoveryOptions,
     pub(crate) tree: TreeOptions,
     /// `zookeeper.commitLogCount`.
     pub(crate) history_txns: usize,
@@ -69,6 +71,7 @@ impl Storage {
             unwritten_snapshot: None,
             snapshots: Vec::new(),
             file_queue: VecDeque::new(),
+            recovery: options.recovery,
             tree: options.tree,
             history_txns: options.history_txns,
         }
@@ -77,8 +80,7 @@ impl Storage {
     /// The database that the files of a running server have.
     pub(crate) fn load_again(&self) -> Result<ReloadedDatabase, String> {
         let mut loading = DatabaseLoader::new(self.tree, self.history_txns);
-        let recovered =
-            recover(&*self.disk, &RecoveryOptions::default(), &mut loading).map_err(|error| error.to_string())?;
+        let recovered = recover(&*self.disk, &self.recovery, &mut loading).map_err(|error| error.to_string())?;
         Ok(loading.into_reloaded(recovered.durable))
     }
 
