@@ -108,11 +108,13 @@ def check_renewal(binary, kdc):
     kdc = Kdc(os.path.join(kdc.directory, "short"), lifetime="%ds" % TICKET_SECONDS)
     try:
         server = settings(kdc)
-        cache = kdc.log_in(SERVER, kdc.path("server.keytab"))
-        learner = section("QuorumLearner", useTicketCache="true", ticketCache=cache, doNotPrompt="true")
         with Ensemble(zkd(binary), extra=server) as ensemble:
-            # The second server gets its tickets from a cache.
+            ensemble.wait_for_roles()
+            # The second server gets its tickets from a cache. Nobody renews that, so it must not wait for the others to start.
             ensemble[2].stop()
+            ensemble.wait_for_roles(ensemble.running())
+            cache = kdc.log_in(SERVER, kdc.path("server.keytab"))
+            learner = section("QuorumLearner", useTicketCache="true", ticketCache=cache, doNotPrompt="true")
             ensemble[2].server.extra.update(settings(kdc, learner))
             ensemble[2].launch()
             first = ensemble.wait_for_roles()
