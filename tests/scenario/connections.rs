@@ -106,6 +106,13 @@ impl World {
         }
     }
 
+    /// As in `net::election`, a server that replaces a connection does not take the other for unreachable.
+    pub(crate) fn close_election_connection(&mut self, node: Node, to: Node) {
+        if self.connected_for_elections.remove(&pair(node, to)) {
+            self.give(to, Input::Reachable { server: Sid(node), is_reachable: false });
+        }
+    }
+
     fn vote_arrives(&mut self, from: Node, to: Node, bytes: &[u8]) {
         if self.scripted_peers.contains_key(&to) {
             self.scripted_peer_gets_vote(from, to, bytes);

@@ -35,6 +35,8 @@
 //! hold N -> M · release N -> M         messages from N to M wait
 //! partition 1 2 | 3 · heal             no message gets from one side to the other
 //! disconnect N M                       their quorum connection breaks
+//! N closes its election connection to M         M sees the end, N reports nothing: it is about to dial again
+//! N dials M                            a new election connection
 //! wait 3 s|ms · show N..               time passes · print the state of servers
 //! at N M.. priority 5 [draining]       these servers announce their cards; without one a server is like an earlier release
 //! at N move leader [to M] · at N check move to M · at N close A · at N status      an operator asks N
@@ -270,6 +272,14 @@ impl World {
             ["disconnect", a, b] => {
                 let id = self.link_between(node(a)?, node(b)?).ok_or("they are not connected")?;
                 self.cut(id);
+                Ok(())
+            }
+            [id, "closes", "its", "election", "connection", "to", other] => {
+                self.close_election_connection(node(id)?, node(other)?);
+                Ok(())
+            }
+            [id, "dials", other] => {
+                self.dial_election(node(id)?, node(other)?);
                 Ok(())
             }
             ["wait", time, unit @ ("s" | "ms")] => {

@@ -224,7 +224,7 @@ impl fmt::Display for MissingTxns {
 pub enum RecoveryError {
     /// The disk reports an error.
     #[error("cannot read the data directories: {0}")]
-    Io(#[from] io::Error),
+    Io(io::Error),
     /// The log is damaged, or a part of it is missing.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -266,6 +266,13 @@ pub enum RecoveryError {
     /// A standalone server has the files of a member that was repairing itself.
     #[error("these directories belong to a member of an ensemble that had not finished replacing its damaged database")]
     RepairUnfinished,
+}
+
+// Not `#[from]`: the message has the cause already, and a command that prints an error's sources would repeat it.
+impl From<io::Error> for RecoveryError {
+    fn from(error: io::Error) -> Self {
+        Self::Io(error)
+    }
 }
 
 struct Joined<'a>(&'a [RecoveryNote]);

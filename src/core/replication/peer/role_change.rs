@@ -32,7 +32,7 @@ impl QuorumPeer {
             election.pause();
             match next {
                 AfterRole::Election => {}
-                AfterRole::Without(leader) => election.reachable(leader, false),
+                AfterRole::Without(leader) => election.unreachable(leader),
                 AfterRole::Pause(pause) => not_before += pause,
                 AfterRole::Avoid { leader, duration } => election.avoid(leader, now.instant + duration),
                 AfterRole::HandOver(named) => hand_over = Some(named),

@@ -340,11 +340,11 @@ impl QuorumPeer {
                     election.receive(now, from, &notification, self.core.membership());
                 }
             }
-            Input::Reachable { server, is_reachable } => {
-                if let Some(election) = &mut self.election {
-                    election.reachable(server, is_reachable);
-                }
-            }
+            Input::Reachable { server, is_reachable } => match &mut self.election {
+                Some(election) if is_reachable => election.connected(server, self.core.membership()),
+                Some(election) => election.unreachable(server),
+                None => {}
+            },
             Input::PeerInputPaused => {
                 self.core.pauses.note_pause(now);
                 self.core.detector.backlogged_at = Some(now.instant);

@@ -166,19 +166,26 @@ impl Election {
         self.phase = Phase::Looking(Box::new(LeaderSearch::new(now, own, &self.context)));
     }
 
-    /// There is a new connection to a server, or it cannot be reached.
-    pub fn reachable(&mut self, sid: Sid, is_reachable: bool) {
-        if is_reachable {
-            self.context.unreachable.remove(&sid);
-            self.context.avoided.remove(&sid);
-        } else {
-            self.context.unreachable.insert(sid);
+    /// There is a new connection to a server. It gets this server's current vote (E4).
+    pub fn connected(&mut self, sid: Sid, membership: &Membership) {
+        self.context.unreachable.remove(&sid);
+        self.context.avoided.remove(&sid);
+        match &mut self.phase {
+            Phase::Looking(search) => search.connection_changed(sid, true),
+            // The decision may have been lost with the last connection, and the other server may still count an older vote.
+            Phase::Decided(decision) => self.context.send([sid], decision.state, decision.vote, membership),
+            Phase::Paused { .. } => {}
         }
+    }
+
+    /// A server cannot be reached.
+    pub fn unreachable(&mut self, sid: Sid) {
+        self.context.unreachable.insert(sid);
         let has_heartbeats = self.features_of(sid).has_early_heartbeats();
         match &mut self.phase {
-            Phase::Looking(search) => search.connection_changed(sid, is_reachable),
-            Phase::Decided(decision) if !is_reachable => decision.disconnected(sid, has_heartbeats),
-            Phase::Decided(_) | Phase::Paused { .. } => {}
+            Phase::Looking(search) => search.connection_changed(sid, false),
+            Phase::Decided(decision) => decision.disconnected(sid, has_heartbeats),
+            Phase::Paused { .. } => {}
         }
     }
 

@@ -65,7 +65,7 @@ impl Room {
     }
 
     fn start_with(&mut self, id: i64, own: OwnHistory, membership: Membership) {
-        self.servers.values_mut().for_each(|other| other.election.reachable(Sid(id), true));
+        self.servers.values_mut().for_each(|other| other.election.connected(Sid(id), &other.membership));
         let election = Election::new(Sid(id), ElectionConfig::default());
         self.servers.insert(id, Server { election, membership, leader: None });
         self.look_again(id, own);
@@ -83,7 +83,7 @@ impl Room {
 
     fn lose(&mut self, id: i64) {
         self.servers.remove(&id);
-        self.servers.values_mut().for_each(|other| other.election.reachable(Sid(id), false));
+        self.servers.values_mut().for_each(|other| other.election.unreachable(Sid(id)));
         self.settle();
     }
 
@@ -413,7 +413,7 @@ fn a_leader_that_is_avoided_is_passed_over() {
     let mut room = Room::new(voters(&[1, 2, 3]));
     room.start(3, txns(9));
     for id in [1, 2] {
-        room.servers.values_mut().for_each(|server| server.election.reachable(Sid(id), true));
+        room.servers.values_mut().for_each(|server| server.election.connected(Sid(id), &server.membership));
         let mut election = Election::new(Sid(id), ElectionConfig::default());
         election.avoid(Sid(3), Instant::from_millis(2000));
         election.look(at(0), txns(1));
