@@ -190,3 +190,36 @@ fn a_continuous_backup_writes_nothing_to_an_empty_mount_point() {
     assert_eq!(after.name(), before.name());
     site.verify(&after);
 }
+
+#[test]
+fn a_restore_from_a_damaged_backup_names_a_remedy_that_works() {
+    let mut site = Site::new();
+    let older = format!("{:#x}", site.write());
+    site.back_up(&[]);
+    site.write();
+    site.back_up(&[]);
+    fs::write(site.snapshot(&site.backups()[0]), "short").expect("written");
+    let target = site.directory.path().join("restored");
+    let restore = ["restore", text(&site.location), "--data-dir", text(&target)];
+
+    let refused = zkd(&restore);
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(1), "{said}");
+    assert_eq!(said.matches("is damaged").count(), 1, "{said}");
+    assert!(said.contains("--time or --zxid"), "{said}");
+
+    succeed(&[&restore[..], &["--zxid", &older]].concat());
+}
+
+#[test]
+fn the_files_of_a_backup_without_a_manifest_are_named_when_they_are_removed() {
+    let mut site = Site::new();
+    site.back_up(&[]);
+    let unfinished = site.backups().remove(0);
+    fs::remove_file(site.folder(&unfinished).join("manifest.json")).expect("removed");
+    site.write();
+
+    let said = site.back_up(&[]);
+    assert!(!site.snapshot(&unfinished).exists());
+    assert!(said.contains(&format!("removed {}/snapshot.", unfinished.name())), "{said}");
+}

@@ -3,9 +3,10 @@
 mod protections;
 mod target;
 
+use std::io::ErrorKind;
 use std::process::ExitCode;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use clap::Args;
 
 pub(crate) use protections::NewestProtections;
@@ -22,6 +23,7 @@ use super::watched_disk::watch_disk;
 use crate::database::auth::Kinship;
 use crate::database::pipeline::Database;
 use crate::database::storage::read_until::ReadDatabase;
+use crate::database::storage::recovery::RecoveryError;
 use crate::disk::VERSION_DIR;
 use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::server::process::keep_files_private;
@@ -87,7 +89,7 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         newest.read_end_of_source(&*latest, &interrupt);
     }
     newest.read_servers(&targets, &interrupt);
-    let (mut database, read) = load_database(&disk, &found)?;
+    let (mut database, read) = load_database(&disk, &found).map_err(advise_on_damage)?;
     drop(disk);
     if point == PointInTime::Latest {
         newest.read_source(&*source, &database);
@@ -135,6 +137,17 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         );
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Adds the remedy to an error about a backup's damaged file.
+fn advise_on_damage(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast_ref() {
+        Some(RecoveryError::Io(cause)) if cause.kind() == ErrorKind::InvalidData => anyhow!(
+            "nothing was changed: {cause}. `zkd backup verify` shows which backups are whole; choose one of them with \
+             --time or --zxid"
+        ),
+        _ => error,
+    }
 }
 
 fn describe(point: &PointInTime, found: &LogPosition, database: &Database, read: &ReadDatabase) -> String {

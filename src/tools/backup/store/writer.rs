@@ -402,6 +402,9 @@ impl BackupWriter {
                 let is_abandoned = manifest.is_none() && !is_bucket(self.location.address());
                 if !is_named(&name) && (is_abandoned || age > REPLACED_FILES_STAY) {
                     objects.remove(&folder, &name)?;
+                    if manifest.is_none() {
+                        tracing::info!("removed {folder}/{name}: its backup has no {MANIFEST}, so it is unfinished");
+                    }
                 }
             }
             objects.remove_unfinished_files(&folder)?;
