@@ -194,21 +194,33 @@ fn a_continuous_backup_writes_nothing_to_an_empty_mount_point() {
 #[test]
 fn a_restore_from_a_damaged_backup_names_a_remedy_that_works() {
     let mut site = Site::new();
-    let older = format!("{:#x}", site.write());
     site.back_up(&[]);
     site.write();
     site.back_up(&[]);
-    fs::write(site.snapshot(&site.backups()[0]), "short").expect("written");
+    site.write();
+    site.back_up(&["--snapshot-every", "24h"]);
+    let [damaged, older] = &site.backups()[..] else { panic!("two backups") };
+    let end = damaged.last_time().to_string();
     let target = site.directory.path().join("restored");
-    let restore = ["restore", text(&site.location), "--data-dir", text(&target)];
 
-    let refused = zkd(&restore);
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert_eq!(refused.status.code(), Some(1), "{said}");
-    assert_eq!(said.matches("is damaged").count(), 1, "{said}");
-    assert!(said.contains("--time or --zxid"), "{said}");
+    for part in damaged.manifest().files() {
+        let file = site.folder(damaged).join(&part.name);
+        let bytes = fs::read(&file).expect("read");
+        fs::write(&file, "short").expect("written");
+        for point in [&[][..], &["--time", &end]] {
+            let refused = zkd(&[&["restore", text(&site.location), "--data-dir", text(&target)], point].concat());
+            let said = String::from_utf8_lossy(&refused.stderr);
+            assert_eq!(refused.status.code(), Some(1), "{said}");
+            let error = said.lines().last().expect("an error");
+            assert_eq!(error.matches("is damaged").count(), 1, "{said}");
+            assert!(error.contains("give LOCATION/BACKUP as the source"), "{said}");
+        }
+        fs::write(&file, bytes).expect("written");
+    }
 
-    succeed(&[&restore[..], &["--zxid", &older]].concat());
+    fs::remove_file(site.snapshot(damaged)).expect("removed");
+    let restored = succeed(&["restore", text(&site.folder(older)), "--data-dir", text(&target)]);
+    assert!(restored.contains(&older.last_zxid().to_string()), "{restored}");
 }
 
 #[test]

@@ -76,6 +76,7 @@ impl Takeover<'_> {
         // Before the files are read, so that they are at least as new as the answer.
         let answer =
             self.apache.running().map(|server| ServerAnswer::ask(&server.process, &config)).unwrap_or_default();
+        report.problems.extend(self.apache.running().and_then(|server| live_data::cut_log(&server.process, &config)));
         let tree = if is_valid { check_server(&config, &mut report) } else { TreeFindings::default() };
         if self.subject == Subject::File && report.data.is_some() {
             // This may be an emptied member, whose options nobody has seen.

@@ -3,15 +3,25 @@
 //! Apache goes on serving after a cleanup job has deleted its files, or after an edit of `dataDir`. Its memory may then have the
 //! only copy.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
+use std::thread;
+use std::time::Duration;
 
 use super::apache_release::ServerAnswer;
 use super::processes::{OpenFile, RunningProcess, is_same_file};
 use crate::config::Config;
 use crate::database::storage::log_files::LogFile;
+use crate::database::storage::txn_log::HEADER_LENGTH;
 use crate::wire::ids::Zxid;
 
 const EXPORT: &str = "do not stop Apache before you have saved its data with `zkd export HOST:PORT >FILE`";
+/// The last byte of each record in a txn log.
+const RECORD_END: u8 = b'B';
+/// How long Apache may take to finish a record that it has begun to write, even with a long garbage collection.
+const RECORD_TIME: Duration = Duration::from_secs(5);
+const LOOKS: u32 = 100;
 
 /// The problem if zkd would start without some of the server's data, or if that cannot be ruled out.
 ///
@@ -33,6 +43,14 @@ pub(super) fn missing_data(
         (_, Some(served)) if answer.is_standalone == Some(true) && served > loaded => {
             format!("Apache has data up to zxid {served}, but the files in {} end at {loaded}", directory.display())
         }
+        // Without an open log it has written nothing since its start, so its files end exactly where its data do.
+        (None, Some(served)) if has_client_port && answer.is_standalone == Some(true) && served < loaded => {
+            return Some(format!(
+                "Apache has data up to zxid {served}, but the files in {} go on to {loaded}, so it has loaded other ones; \
+                 correct dataDir and dataLogDir",
+                directory.display()
+            ));
+        }
         // A new session is a txn, so it opens a log. A member would get what it lacks from its leader.
         (None, None) if has_client_port && !config.is_distributed() => {
             let text = "the check cannot see whether the files have all of Apache's data, because Apache has logged nothing since \
@@ -41,12 +59,41 @@ pub(super) fn missing_data(
         }
         _ => return None,
     };
-    let rescue = if config.is_distributed() {
+    let rescue = rescue(config);
+    Some(format!("{sign}, so zkd would lack data; correct dataDir and dataLogDir, or, if files were deleted, {rescue}"))
+}
+
+/// The problem if the log that Apache has open was truncated or overwritten, as by logrotate's `copytruncate`.
+///
+/// Call this before the files are loaded. If Apache goes on writing, it leaves a hole, and the loading notices that.
+pub(super) fn cut_log(process: &RunningProcess, config: &Config) -> Option<String> {
+    let (_, open) = current_log(process)?;
+    let position = open.position().filter(|position| *position > HEADER_LENGTH as u64)?;
+    let mut last_written = [0];
+    let count = File::open(&open.descriptor).ok()?.read_at(&mut last_written, position - 1).ok()?;
+    if count == 1 && last_written == [RECORD_END] {
+        return None;
+    }
+    // Apache may be in the middle of a record.
+    for _ in 0..LOOKS {
+        thread::sleep(RECORD_TIME / LOOKS);
+        if open.position() != Some(position) {
+            return None;
+        }
+    }
+    Some(format!(
+        "{} was truncated or overwritten while Apache had it open, so zkd would lack data; {}",
+        open.name.display(),
+        rescue(config)
+    ))
+}
+
+fn rescue(config: &Config) -> &'static str {
+    if config.is_distributed() {
         "restart this member with an empty version-2 while all others are up, so that it gets the leader's data"
     } else {
         EXPORT
-    };
-    Some(format!("{sign}, so zkd would lack data; correct dataDir and dataLogDir, or, if files were deleted, {rescue}"))
+    }
 }
 
 /// What must come before any repair of files that do not load. A member has the other members' copies.

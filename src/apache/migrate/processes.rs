@@ -76,6 +76,15 @@ pub(super) struct OpenFile {
     pub(super) descriptor: PathBuf,
 }
 
+impl OpenFile {
+    /// The offset at which the process writes next.
+    pub(super) fn position(&self) -> Option<u64> {
+        let info = self.descriptor.parent()?.with_file_name("fdinfo").join(self.descriptor.file_name()?);
+        let info = fs::read_to_string(info).ok()?;
+        info.lines().find_map(|line| line.strip_prefix("pos:"))?.trim().parse().ok()
+    }
+}
+
 /// A process of this host.
 #[derive(Clone, Debug)]
 pub(super) struct RunningProcess {

@@ -24,13 +24,16 @@ use crate::database::auth::Kinship;
 use crate::database::pipeline::Database;
 use crate::database::storage::read_until::ReadDatabase;
 use crate::database::storage::recovery::RecoveryError;
+use crate::database::storage::txn_log::{LogError, LogFault};
 use crate::disk::VERSION_DIR;
 use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::safe_text::Safe;
 use crate::terminal::{print_error_line, print_text};
-use crate::tools::offline::{LogPosition, PointInTime, find_position, zoned_time, zxid_after_restore};
+use crate::tools::offline::{
+    LogPosition, PointInTime, PointInTimeError, find_position, zoned_time, zxid_after_restore,
+};
 use crate::wire::ids::Zxid;
 
 /// Arguments of `zkd restore`.
@@ -79,7 +82,7 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     }
     let source = args.source.open_at(&point)?;
     let disk = watch_disk(&*source, "reading", &interrupt);
-    let found = find_position(&disk, &point)?;
+    let found = find_position(&disk, &point).map_err(|error| advise_on_damage(error.into()))?;
     let (targets, existing): (Vec<_>, Vec<_>) = targets.into_iter().unzip();
     // Only one database is in memory at a time.
     let mut newest = NewestProtections::default();
@@ -141,13 +144,18 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
 
 /// Adds the remedy to an error about a backup's damaged file.
 fn advise_on_damage(error: anyhow::Error) -> anyhow::Error {
-    match error.downcast_ref() {
-        Some(RecoveryError::Io(cause)) if cause.kind() == ErrorKind::InvalidData => anyhow!(
-            "nothing was changed: {cause}. `zkd backup verify` shows which backups are whole; choose one of them with \
-             --time or --zxid"
-        ),
-        _ => error,
+    let cause = match (error.downcast_ref(), error.downcast_ref()) {
+        (Some(RecoveryError::Io(cause) | RecoveryError::Log(LogError { fault: LogFault::Io(cause), .. })), _)
+        | (_, Some(PointInTimeError::Log(LogError { fault: LogFault::Io(cause), .. }))) => cause,
+        _ => return error,
+    };
+    if cause.kind() != ErrorKind::InvalidData {
+        return error;
     }
+    anyhow!(
+        "nothing was changed: {cause}. `zkd backup verify LOCATION` shows which backups are whole; to restore one of them, \
+         give LOCATION/BACKUP as the source"
+    )
 }
 
 fn describe(point: &PointInTime, found: &LogPosition, database: &Database, read: &ReadDatabase) -> String {

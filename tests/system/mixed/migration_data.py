@@ -4,7 +4,8 @@
 
     busy     servers that write and begin new logs during the check are ready
     deleted  a cleanup job has deleted the files of a standalone server, or of a member
-    edited   zoo.cfg names an older copy of the data, and Apache has no log open
+    cut      the log that Apache has open was truncated, or overwritten by an older copy
+    edited   zoo.cfg names an older copy of the data or a longer history, and Apache has no log open
     secure   Apache has no log open, and no port without TLS at which it could be asked
 """
 import json
@@ -63,10 +64,11 @@ def expect_ready_while_writing(zkd, servers):
     with Client(servers[0].port) as client, ThreadPoolExecutor() as pool:
         client.create("/busy")
         checks = pool.submit(check_all)
-        for _ in range(WRITES_MAX):
+        for number in range(WRITES_MAX):
             if checks.done():
                 break
-            client.set("/busy", b"x")
+            # Apache writes a large record in several pieces.
+            client.set("/busy", bytes(20_000 if number % 10 == 0 else 1))
         checks.result()
 
 
@@ -101,6 +103,18 @@ def check_deleted(zkd):
     return "deleted: a server that writes to a deleted log is not ready"
 
 
+def check_cut(zkd):
+    with Apache39(extra={"preAllocSize": "64"}) as server:
+        create(server, "/in-both")
+        log = Path(server.data_dir, "version-2", "log.1")
+        older = log.read_bytes()
+        create(server, "/later")
+        for content in older, b"":
+            log.write_bytes(content)
+            expect_problem(zkd, server, "log.1 was truncated or overwritten", "zkd export")
+    return "cut: a server whose open log has lost its end is not ready"
+
+
 def check_edited(zkd):
     with Apache39() as server:
         create(server, "/in-both")
@@ -116,7 +130,14 @@ def check_edited(zkd):
         expect_ready(zkd, server)
         config.write_text(names_copy)
         expect_problem(zkd, server, "Apache has data up to zxid")
-    return "edited: a file that names an older copy is not ready, even if Apache has not written since its start"
+
+        with Apache39() as other:
+            for number in range(5):
+                create(other, "/other-%d" % number)
+            other.stop()
+            config.write_text(names_copy.replace(str(copy), other.data_dir))
+            expect_problem(zkd, server, "it has loaded other ones")
+    return "edited: a file that names other data is not ready, even if Apache has not written since its start"
 
 
 def check_secure(zkd):
@@ -136,7 +157,7 @@ def check_secure(zkd):
 
 def main():
     options = argument_parser(__doc__, with_parts=True).parse_args()
-    parts = {"busy": check_busy, "deleted": check_deleted, "edited": check_edited, "secure": check_secure}
+    parts = {"busy": check_busy, "deleted": check_deleted, "cut": check_cut, "edited": check_edited, "secure": check_secure}
     run_parts(parts, options.only, options.zkd)
     return 0
 
