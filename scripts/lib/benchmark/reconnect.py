@@ -99,13 +99,15 @@ class Crowd:
 
 def measure(bench: Bench, rows: list[Row]) -> None:
     (row,) = rows
-    for kind in bench.contenders:
-        with bench.attempt(f"{row.name} of {kind}"):
-            server = bench.started(kind, prepare=lambda server: server.extra.update(clientPortListenBacklog=4096))
-            try:
-                bench.keep(row, kind, 1, reconnect(server, QUICK_CLIENTS if bench.options.quick else CLIENTS))
-            finally:
-                server.remove()
+    count = QUICK_CLIENTS if bench.options.quick else CLIENTS
+    for number in range(1, bench.options.rounds + 1):
+        for kind in bench.contenders:
+            with bench.attempt(f"{row.name} of {kind}"):
+                server = bench.started(kind, prepare=lambda server: server.extra.update(clientPortListenBacklog=4096))
+                try:
+                    bench.keep(row, kind, number, reconnect(server, count))
+                finally:
+                    server.remove()
 
 
 def reconnect(server: servers.Server, count: int) -> dict[str, float]:
