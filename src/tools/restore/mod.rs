@@ -3,7 +3,7 @@
 mod protections;
 mod target;
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, bail};
@@ -142,16 +142,18 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// The error of the disk, if that is why reading the source has failed.
+fn disk_error(error: &anyhow::Error) -> Option<&io::Error> {
+    match (error.downcast_ref(), error.downcast_ref()) {
+        (Some(RecoveryError::Io(cause) | RecoveryError::Log(LogError { fault: LogFault::Io(cause), .. })), _)
+        | (_, Some(PointInTimeError::Log(LogError { fault: LogFault::Io(cause), .. }))) => Some(cause),
+        _ => None,
+    }
+}
+
 /// Adds the remedy to an error about a backup's damaged file.
 fn advise_on_damage(error: anyhow::Error) -> anyhow::Error {
-    let cause = match (error.downcast_ref(), error.downcast_ref()) {
-        (Some(RecoveryError::Io(cause) | RecoveryError::Log(LogError { fault: LogFault::Io(cause), .. })), _)
-        | (_, Some(PointInTimeError::Log(LogError { fault: LogFault::Io(cause), .. }))) => cause,
-        _ => return error,
-    };
-    if cause.kind() != ErrorKind::InvalidData {
-        return error;
-    }
+    let Some(cause) = disk_error(&error).filter(|cause| cause.kind() == ErrorKind::InvalidData) else { return error };
     anyhow!(
         "nothing was changed: {cause}. `zkd backup verify LOCATION` shows which backups are whole; to restore one of them, \
          give LOCATION/BACKUP as the source"
