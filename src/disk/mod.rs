@@ -8,6 +8,7 @@
 
 mod atomic_file;
 mod background_pace;
+mod config_files;
 mod data_directory;
 mod direct_io;
 mod directory;
@@ -33,6 +34,7 @@ mod write_ahead;
 pub(crate) use atomic_file::write_file;
 pub use atomic_file::{NewFile, replace_file};
 pub use background_pace::{BackgroundPace, BackgroundSpeed};
+pub(crate) use config_files::RealConfigFiles;
 pub use data_directory::{DataDirectory, PathTarget};
 pub use direct_io::PieceSize;
 pub(crate) use directory::sync_dir;

@@ -1,19 +1,15 @@
 //! Reads a server's configuration files. `config` parses them.
 
 use std::env;
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use zeroize::Zeroizing;
 
 use super::{hidden_settings, misread_directories, script_settings};
-use crate::config::{self, Config, JavaProperties};
+use crate::config::{self, Config, ConfigFiles, JavaProperties, ORIGINAL_SUFFIX};
+use crate::disk::RealConfigFiles;
 use crate::security::java_files::{locate_login_files, system_properties};
-
-/// The largest file with settings, bytes. A larger one is a file of another kind.
-const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// Reads the configuration file and `myid`, and the other files that belong to them if they exist: the dynamic configuration, a
 /// proposed one, and the passwords. Fails if the data are under another spelling of `dataDir` or `dataLogDir`.
@@ -51,28 +47,18 @@ fn load_without_environment(
     new_id: Option<i64>,
 ) -> anyhow::Result<Config> {
     let name = file.map_or_else(|| "embedded defaults".to_owned(), |file| file.display().to_string());
-    let bytes = file.map(read_bytes).transpose()?.unwrap_or_default();
+    let bytes = file.map(RealConfigFiles::read_bytes).transpose()?.unwrap_or_default();
     let mut config = match file {
         Some(_) => Config::parse(&name, &config::decode(&bytes), overrides)?,
         None => Config::parse_embedded(overrides)?,
     };
     // This must precede the check for `myid`, which would be in the other directory as well.
     misread_directories::check(&mut config, &name, &bytes, overrides)?;
-    if let Some(dynamic) = config.dynamic_file.clone() {
-        config.merge_dynamic(&dynamic.display().to_string(), &read(&dynamic)?)?;
-        let next = format!("{name}.dynamic.next");
-        if config.reconfig && Path::new(&next).is_file() {
-            config.merge_proposed(&next, &read(Path::new(&next))?)?;
-        }
-    }
+    config.read_members(&name, &RealConfigFiles)?;
     logins(&mut config)?;
     let my_id = my_id(&config)?.or(new_id);
-    let original = format!("{name}.bak");
-    // Only a reconfiguration can add a server that is missing from its own `server.N` entries.
-    if let Some(id) = my_id.filter(|id| config.reconfig && config.dynamic_file.is_some() && config.is_not_a_member(*id))
-        && Path::new(&original).is_file()
-    {
-        config.find_own_server_entry(&name, &read(Path::new(&original))?, id).with_context(|| original.clone())?;
+    if let Some(id) = my_id {
+        config.read_own_entry(&name, id, &RealConfigFiles).with_context(|| format!("{name}.{ORIGINAL_SUFFIX}"))?;
     }
     config.set_my_id(&name, my_id)?;
     if let Some(file) = file {
@@ -107,15 +93,7 @@ fn all_logins(config: &mut Config) -> anyhow::Result<()> {
 }
 
 pub(crate) fn read(file: &Path) -> anyhow::Result<String> {
-    Ok(config::decode(&Zeroizing::new(read_bytes(file)?)))
-}
-
-fn read_bytes(file: &Path) -> anyhow::Result<Vec<u8>> {
-    let (name, mut bytes) = (file.display(), Vec::new());
-    let read = File::open(file).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
-    let count = read.with_context(|| format!("read {name}"))?;
-    ensure!(count as u64 <= FILE_BYTES_MAX, "{name} is larger than 4 MiB, which is too large for a file with settings");
-    Ok(bytes)
+    RealConfigFiles.read(file)
 }
 
 /// The content of `myid`; `None` without that file.

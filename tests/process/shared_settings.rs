@@ -6,7 +6,7 @@ use zkd::database::auth::digest_id;
 use zkd::database::pipeline::Database;
 use zkd::database::tree::{SettingsZnode, Tree, TreeOptions};
 use zkd::disk::{Directories, RealDisk};
-use zkd::tools::offline::write_new_database;
+use zkd::operations::new_database::write_new_database;
 use zkd::wire::ids::{SessionId, Sid, Zxid};
 use zkd::wire::proto::{AclBytes, ErrorCode, OPEN_ACL, OpCode, READ_ACL};
 use zkd::wire::txn::{CreateKind, CreateTxn, SetAclTxn, Txn, TxnHeader};

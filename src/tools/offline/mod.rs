@@ -1,13 +1,11 @@
-//! Offline access to data directories and backups: finding a point in time in the log, and writing a database into new
+//! Offline access to data directories and backups: finding a point in time in the log, and replacing a server's
 //! directories.
 //!
 //! Everything here reads through [`crate::database::storage::Disk`], so that a data directory and a backup look the same.
 
-mod new_database;
 mod point_in_time;
 mod replacement;
 
-pub use new_database::{write_new_database, zxid_after_restore};
 pub use point_in_time::{
     FoundDeletion, LogPosition, PAUSE_MAX_MS, PointInTime, PointInTimeError, find_position, zoned_time,
 };

@@ -25,12 +25,13 @@ use crate::database::storage::log_files::list_logs;
 use crate::database::storage::read_until::each_txn;
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::disk::{Directories, ReadOnlyDisk};
+use crate::operations::new_database::zxid_after_restore;
 use crate::replication::zab::{EpochHistory, EpochStart};
 use crate::server::node::read_committed_zxid;
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_text;
-use crate::tools::offline::{zoned_time, zxid_after_restore};
+use crate::tools::offline::zoned_time;
 use crate::wire::ids::{Epoch, Sid, Zxid};
 
 /// Arguments of `zkd recover`.

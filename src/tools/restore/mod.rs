@@ -26,14 +26,13 @@ use crate::database::storage::read_until::ReadDatabase;
 use crate::database::storage::recovery::RecoveryError;
 use crate::database::storage::txn_log::{LogError, LogFault};
 use crate::disk::VERSION_DIR;
+use crate::operations::new_database::zxid_after_restore;
 use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::safe_text::Safe;
 use crate::terminal::{print_error_line, print_text};
-use crate::tools::offline::{
-    LogPosition, PointInTime, PointInTimeError, find_position, zoned_time, zxid_after_restore,
-};
+use crate::tools::offline::{LogPosition, PointInTime, PointInTimeError, find_position, zoned_time};
 use crate::wire::ids::Zxid;
 
 /// Arguments of `zkd restore`.

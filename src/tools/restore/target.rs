@@ -15,6 +15,7 @@ use crate::database::storage::log_files::list_logs;
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::database::storage::{Dir, Disk};
 use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR};
+use crate::operations::new_database::write_new_database;
 use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::server::config_files::load_for_new_disk;
 use crate::server::node::{ServerSettings, write_committed_zxid};
@@ -22,7 +23,7 @@ use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_error_line;
 use crate::terminal::progress::{Progress, Unit};
 use crate::time::WallTime;
-use crate::tools::offline::{Replacement, write_new_database};
+use crate::tools::offline::Replacement;
 use crate::wire::ids::{Epoch, Zxid};
 use crate::wire::path::CONFIG;
 

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Ensemble, Oracle, Quorums};
-use crate::config::ServerSpec;
+use super::{Ensemble, EnsembleError, Oracle, Quorums};
+use crate::config::{Config, ServerSpec};
 use crate::wire::ids::{Sid, Zxid};
 
 /// The configurations of which a server requires a quorum. Its invariants are checked after every change.
@@ -58,6 +58,17 @@ impl Membership {
         let mut membership = Self::settled(committed);
         membership.rewrite(proposed);
         membership
+    }
+
+    /// The members in a server's settings.
+    ///
+    /// # Errors
+    /// If they cannot form an ensemble.
+    pub fn of_config(config: &Config) -> Result<Self, EnsembleError> {
+        let committed = Ensemble::from_members(config.members.clone())?;
+        let proposed = config.proposed.clone().map(Ensemble::from_members).transpose()?;
+        let guest = config.my_id.filter(|_| config.is_guest);
+        Ok(Self::with_proposed(committed, proposed.filter(|_| config.reconfig)).with_guest(guest))
     }
 
     /// The active configuration: the last committed one, or the static configuration.

@@ -21,6 +21,7 @@ mod packet_decoder;
 mod peer_features;
 mod quorums;
 mod reconfig;
+mod saved_members;
 mod short_sid;
 
 pub use acks::Acks;
@@ -44,3 +45,4 @@ pub use packet_decoder::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, S
 pub use peer_features::PeerFeatures;
 pub use quorums::{Oracle, Quorums};
 pub use reconfig::{next_members, reconfiguration};
+pub use saved_members::SavedMembers;

@@ -14,7 +14,7 @@ use crate::database::tree::{TreeOptions, TtlEncoding};
 use crate::disk::{Directories, LogOptions};
 use crate::net::{ElectionPortConfig, QuorumLoginConfig, QuorumPortConfig, QuorumSasl, ShownLogin};
 use crate::replication::peer::EnsembleConfig;
-use crate::replication::zab::{ElectionConfig, ElectionLink, Ensemble, EnsembleError, Membership};
+use crate::replication::zab::{ElectionConfig, ElectionLink, EnsembleError, Membership};
 use crate::security::{QuorumTls, secret_bytes};
 use crate::server::node::memory::memory_limit::host_resources;
 use crate::time::Millis;
@@ -194,13 +194,10 @@ fn ensemble(
     let quorum = &config.quorum;
     let ticks_ms = |ticks: u32| config.tick_ms.saturating_mul(ticks.into());
     let me = config.my_id.ok_or(SettingsError::NoMyId)?;
-    let ensemble = Ensemble::from_members(config.members.clone())?;
-    if ensemble.server(me).is_none() && config.own_server_entry.is_none() {
+    let membership = Membership::of_config(config)?;
+    if membership.committed().server(me).is_none() && config.own_server_entry.is_none() {
         return Err(SettingsError::NotAMember(me.0));
     }
-    let proposed = config.proposed.clone().map(Ensemble::from_members).transpose()?;
-    let proposed = if config.reconfig { proposed } else { None };
-    let guest = if config.is_guest { Some(me) } else { None };
     let sasl = quorum_sasl(config, kerberos)?;
     Ok(EnsembleSettings {
         me,
@@ -222,7 +219,7 @@ fn ensemble(
             sasl,
         },
         config: EnsembleConfig {
-            membership: Membership::with_proposed(ensemble, proposed).with_guest(guest),
+            membership,
             election: ElectionConfig {
                 resend_min: Millis(quorum.notification_min_ms),
                 resend_max: Millis(quorum.notification_max_ms),

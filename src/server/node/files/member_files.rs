@@ -1,19 +1,14 @@
-//! Writes the members of the ensemble to the configuration files (storage.md 9, EN-25, EN-26): the committed members, and those
-//! of a proposed reconfiguration. A restarted server reads them there.
+//! Keeps the configuration files of a server with `reconfigEnabled` up to date. [`SavedMembers`] decides what is written.
 //!
 //! If a file cannot be written, the server continues, reports it, and tries again. After a restart with old files it depends on
 //! another member to learn the new members.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::Context;
-
-use crate::config::{decode, dynamic_file_text, with_dynamic_file};
-use crate::disk::replace_file;
+use crate::disk::RealConfigFiles;
 use crate::metrics::{Metrics, UnsavedMembers};
-use crate::replication::zab::{Ensemble, Membership};
+use crate::replication::zab::{Membership, SavedMembers};
 use crate::server::node::integrity::kept_files::KeptFiles;
 use crate::wire::ids::Sid;
 
@@ -22,19 +17,9 @@ const LOG_TARGET: &str = "zkd::server::node::member_files";
 /// The files of a server with `reconfigEnabled`.
 #[derive(Debug)]
 pub(crate) struct MemberFiles {
-    /// The absolute path of zoo.cfg.
-    config: PathBuf,
-    me: Sid,
     /// The members that the files should contain.
     wanted: Membership,
-    /// The committed members that the files contain now.
-    committed: Ensemble,
-    /// The proposed members that the files contain now.
-    proposed: Option<Ensemble>,
-    /// Whether zoo.cfg itself names the members, and has not been copied to zoo.cfg.bak yet.
-    needs_copy: bool,
-    /// The dynamic configuration file that zoo.cfg names.
-    dynamic: Option<PathBuf>,
+    saved: SavedMembers,
     metrics: Arc<Metrics>,
     kept: Arc<KeptFiles>,
 }
@@ -50,24 +35,12 @@ impl MemberFiles {
         metrics: Arc<Metrics>,
         kept: Arc<KeptFiles>,
     ) -> Self {
-        let committed = membership.committed().clone();
-        let proposed = membership.proposed().cloned();
-        let mut files = Self {
-            config,
-            me,
-            wanted: membership,
-            committed,
-            proposed,
-            needs_copy: dynamic.is_none(),
-            dynamic,
-            metrics,
-            kept,
-        };
-        if let Some(dynamic) = &files.dynamic {
-            files.kept.keep_configuration(dynamic);
+        if let Some(dynamic) = &dynamic {
+            kept.keep_configuration(dynamic);
         }
-        let copied = files.keep_original();
-        files.report(copied);
+        let saved = SavedMembers::new(config, me, &membership, dynamic);
+        let mut files = Self { wanted: membership, saved, metrics, kept };
+        files.save();
         files
     }
 
@@ -85,38 +58,22 @@ impl MemberFiles {
     }
 
     fn save(&mut self) {
-        let saved = self.write_changes();
-        self.report(saved);
-    }
-
-    fn write_changes(&mut self) -> anyhow::Result<()> {
-        self.keep_original()?;
-        if let Some(proposed) = self.wanted.proposed()
-            && self.proposed.as_ref() != Some(proposed)
+        let before = self.saved.dynamic().map(Path::to_path_buf);
+        let result = self.saved.save(&self.wanted, &RealConfigFiles);
+        if let Some(dynamic) = self.saved.dynamic()
+            && before.as_deref() != Some(dynamic)
         {
-            self.write(&self.beside("dynamic.next"), dynamic_file_text(&proposed.text(), true).as_bytes())?;
-        }
-        let wanted = self.wanted.committed();
-        let has_changed = self.committed.version() != wanted.version() || !self.committed.same_quorums(wanted);
-        // Members without a version are those that an operator has written into the files.
-        if has_changed && wanted.version() != 0 {
-            let dynamic = self.write_committed(wanted)?;
-            if let Some(old) = self.dynamic.replace(dynamic.clone()) {
-                self.kept.forget_configuration(&old);
+            if let Some(before) = before {
+                self.kept.forget_configuration(&before);
             }
-            self.kept.keep_configuration(&dynamic);
-            self.committed = self.wanted.committed().clone();
+            self.kept.keep_configuration(dynamic);
         }
-        if self.wanted.proposed().is_none() {
-            self.forget_proposed()?;
-        }
-        self.proposed = self.wanted.proposed().cloned();
-        Ok(())
+        self.report(result);
     }
 
     /// Logs only what is new, because a failed write is repeated every second.
     fn report(&self, saved: anyhow::Result<()>) {
-        let is_outdated = !self.committed.servers().eq(self.wanted.committed().servers());
+        let is_outdated = !self.saved.committed().servers().eq(self.wanted.committed().servers());
         let unsaved = saved.err().map(|error| UnsavedMembers { reason: format!("{error:#}"), is_outdated });
         let before = std::mem::replace(&mut *self.metrics.files.unsaved.lock(), unsaved.clone());
         if before == unsaved {
@@ -130,65 +87,16 @@ impl MemberFiles {
             None => tracing::info!(target: LOG_TARGET, "the ensemble's membership is saved now"),
         }
     }
-
-    /// Writes committed members to a new dynamic file, and its name to zoo.cfg. Returns its path.
-    fn write_committed(&self, members: &Ensemble) -> anyhow::Result<PathBuf> {
-        let dynamic = self.beside(&format!("dynamic.{:x}", members.version()));
-        self.write(&dynamic, dynamic_file_text(&members.text(), false).as_bytes())?;
-        // Decoded as at the start.
-        let text = decode(&self.read()?);
-        let dynamic = fs::canonicalize(&dynamic).with_context(|| format!("find {}", dynamic.display()))?;
-        let dynamic = dynamic.to_str().with_context(|| format!("{} is not valid UTF-8", dynamic.display()))?;
-        let old_entry = self.committed.server(self.me);
-        let new_entry = members.server(self.me);
-        let text = with_dynamic_file(&self.config.display().to_string(), &text, dynamic, (old_entry, new_entry))?;
-        self.write(&self.config, text.as_bytes())?;
-        Ok(dynamic.into())
-    }
-
-    fn keep_original(&mut self) -> anyhow::Result<()> {
-        if self.needs_copy {
-            self.write(&self.beside("bak"), &self.read()?)?;
-            self.needs_copy = false;
-        }
-        Ok(())
-    }
-
-    fn read(&self) -> anyhow::Result<Vec<u8>> {
-        fs::read(&self.config).with_context(|| format!("read {}", self.config.display()))
-    }
-
-    fn forget_proposed(&self) -> anyhow::Result<()> {
-        let next = self.beside("dynamic.next");
-        if !next.exists() {
-            return Ok(());
-        }
-        fs::remove_file(&next).with_context(|| format!("remove {}", next.display()))
-    }
-
-    fn write(&self, file: &Path, text: &[u8]) -> anyhow::Result<()> {
-        let written = replace_file(file, &self.config, text);
-        written.with_context(|| format!("write {}", file.display()))
-    }
-
-    fn beside(&self, what: &str) -> PathBuf {
-        beside(&self.config, what)
-    }
-}
-
-/// The path of a file beside zoo.cfg: its name with `.what` at the end.
-fn beside(config: &Path, what: &str) -> PathBuf {
-    let mut name = config.as_os_str().to_owned();
-    name.push(format!(".{what}"));
-    name.into()
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+    use crate::replication::zab::Ensemble;
 
     const STATIC: &str = "# mine\ndataDir=/d\nclientPort=2181\nserver.1=a:1:2\nserver.2=b:1:2";
     const TWO: &str = "server.1=a:1:2:participant\nserver.2=b:1:2:participant";
