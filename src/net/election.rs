@@ -357,7 +357,7 @@ impl ElectionShared {
         }
         let task = self.runtime.spawn(async move {
             shared.inputs.send(Input::Reachable { server: sid, is_reachable: true });
-            let ended = shared.exchange_messages(sid, stream, &received, &woken).await;
+            let ended = shared.exchange_messages(sid, ip, stream, &received, &woken).await;
             let mut servers = shared.servers.lock();
             let server = servers.entry(sid).or_default();
             if let Err(error) = ended
@@ -374,6 +374,7 @@ impl ElectionShared {
     async fn exchange_messages(
         self: &Arc<Self>,
         sid: Sid,
+        ip: IpAddr,
         stream: Stream,
         received: &[u8],
         wake: &Notify,
@@ -381,11 +382,17 @@ impl ElectionShared {
         let (reader, mut writer) = stream.into_split();
         let mut reader = received.chain(reader);
         let receive = async {
+            let mut is_at_configured_address = false;
             loop {
                 let message = read_message(&mut reader).await?;
                 match Notification::decode(&message) {
                     Ok(notification) => {
                         self.servers.lock().entry(sid).or_default().heard(Some(&notification));
+                        // The cache of names may learn the address only after the connection was made.
+                        if !is_at_configured_address && self.addresses.is_configured_at(sid, ip) {
+                            is_at_configured_address = true;
+                            self.inputs.send(Input::ElectionAtConfiguredAddress(sid));
+                        }
                         self.inputs.send(Input::Notified(sid, notification));
                     }
                     Err(_) if *message == *ELECTION_HEARTBEAT => {

@@ -173,8 +173,10 @@ impl EnsembleAddresses {
     #[must_use]
     pub fn hosts(&self) -> Vec<String> {
         let known = self.known.read();
-        let servers = known.membership.addressed().flat_map(Ensemble::servers);
-        servers.flat_map(|(_, server)| &server.addresses).map(|address| address.host.clone()).collect()
+        servers(&known.membership)
+            .flat_map(|(_, server)| &server.addresses)
+            .map(|address| address.host.clone())
+            .collect()
     }
 
     fn listen(&self, port: impl Fn(&ServerAddress) -> u16) -> Vec<String> {

@@ -13,6 +13,7 @@ use super::connections::Message;
 use super::server::Role;
 use super::support::environment::{ConnId, DiskChange, Environment, Work};
 use super::support::executor::OutputExecutor;
+use super::support::member_files::as_saved;
 use super::support::quorum_port::QuorumPort;
 use super::support::storage::Storage;
 use super::world::{Event, Node, World};
@@ -99,7 +100,8 @@ impl Environment for World {
         if !self.survives_before(node, name, what) {
             return;
         }
-        self.servers.get_mut(&node).expect("a server of this scenario").members = Some(members);
+        let saved = as_saved(&members, &self.members(node));
+        self.servers.get_mut(&node).expect("a server of this scenario").members = Some(saved);
         if self.survives_after(node, name, what) {
             self.print(line);
         }

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use super::client::Kept;
+use super::moves::{MoveCounts, Site};
 use super::plan::Plan;
 use super::search::{Bound, search};
 use super::world::World;
@@ -47,6 +48,8 @@ pub(crate) struct Options {
     only_apache: bool,
     /// `--hung-disk`: skip the seeds in which no disk hangs for good.
     only_hung_disk: bool,
+    /// `--moves`: of each seed, only the run in which an operator moves, copies and edits ensembles.
+    only_moves: bool,
 }
 
 impl Options {
@@ -65,6 +68,7 @@ impl Options {
             only_operator: false,
             only_apache: false,
             only_hung_disk: false,
+            only_moves: false,
         };
         while let Some(arg) = args.next() {
             let mut number = || {
@@ -92,12 +96,24 @@ impl Options {
                 "--operator" => options.only_operator = true,
                 "--apache" => options.only_apache = true,
                 "--hung-disk" => options.only_hung_disk = true,
+                "--moves" => options.only_moves = true,
                 "--list" => options.list = true,
                 // Options for test harnesses have no effect here.
                 _ => {}
             }
         }
         Ok(options)
+    }
+
+    /// The options that select seeds by their plans are about the first run of a seed.
+    const fn runs(&self) -> Runs {
+        if self.only_moves {
+            Runs::Moves
+        } else if self.only_bit_rot || self.only_operator || self.only_apache || self.only_hung_disk {
+            Runs::Faults
+        } else {
+            Runs::Both
+        }
     }
 
     fn selects(&self, plan: &Plan) -> bool {
@@ -108,7 +124,18 @@ impl Options {
     }
 }
 
+/// Which of the two runs of a seed take place.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Runs {
+    /// One ensemble under all kinds of faults: a [`World`].
+    Faults,
+    /// An operator and several ensembles: a [`Site`].
+    Moves,
+    Both,
+}
+
 /// The result of one seed.
+#[derive(Default)]
 pub(crate) struct Outcome {
     failure: Option<String>,
     fingerprint: u64,
@@ -119,6 +146,7 @@ pub(crate) struct Outcome {
     epochs: i32,
     kept: Kept,
     repairs: u64,
+    moves: MoveCounts,
 }
 
 thread_local! {
@@ -134,11 +162,30 @@ fn keep_panics() {
     }));
 }
 
+fn failure_of(run: impl FnOnce()) -> Option<String> {
+    let ended = panic::catch_unwind(AssertUnwindSafe(run));
+    ended.is_err().then(|| PANIC.take().unwrap_or_else(|| "a panic without words".to_owned()))
+}
+
 /// Runs one seed.
-fn run(seed: u64, trace: bool) -> Outcome {
+fn run(seed: u64, runs: Runs, trace: bool) -> Outcome {
+    let mut outcome = if runs == Runs::Moves { Outcome::default() } else { run_faults(seed, trace) };
+    if runs == Runs::Faults || outcome.failure.is_some() {
+        return outcome;
+    }
+    let mut site = Site::new(seed, trace);
+    outcome.failure = failure_of(|| site.run()).map(|failure| format!("{failure}, in the run of --moves"));
+    outcome.fingerprint ^= site.fingerprint;
+    outcome.simulated_us += site.now;
+    outcome.events += site.events;
+    outcome.writes += site.counts.writes;
+    outcome.moves = site.counts;
+    outcome
+}
+
+fn run_faults(seed: u64, trace: bool) -> Outcome {
     let mut world = World::new(seed, trace);
-    let ended = panic::catch_unwind(AssertUnwindSafe(|| world.run()));
-    let failure = ended.is_err().then(|| PANIC.take().unwrap_or_else(|| "a panic without words".to_owned()));
+    let failure = failure_of(|| world.run());
     Outcome {
         failure,
         fingerprint: world.fingerprint,
@@ -149,16 +196,17 @@ fn run(seed: u64, trace: bool) -> Outcome {
         epochs: world.invariants.leaders.newest().map_or(0, |(epoch, _)| epoch),
         kept: world.kept,
         repairs: world.repairs,
+        moves: MoveCounts::default(),
     }
 }
 
 /// Replays one seed and prints its result.
-pub(crate) fn replay(seed: u64, trace: bool) -> ExitCode {
+pub(crate) fn replay(seed: u64, options: &Options) -> ExitCode {
     keep_panics();
-    if trace {
+    if options.trace {
         tracing_subscriber::fmt().without_time().with_ansi(false).with_max_level(tracing::Level::DEBUG).init();
     }
-    let outcome = run(seed, trace);
+    let outcome = run(seed, options.runs(), options.trace);
     println!(
         "seed {seed}: {} events, {:.1} s simulated, {} writes and {} reads answered, epoch {}, fingerprint {:016x}",
         outcome.events,
@@ -198,6 +246,8 @@ pub(crate) struct Campaign {
     kept_connections: AtomicU64,
     kept_writes: AtomicU64,
     repairs: AtomicU64,
+    moves: AtomicU64,
+    commands: AtomicU64,
     failures: Mutex<Vec<u64>>,
     said: Mutex<Instant>,
 }
@@ -217,6 +267,8 @@ impl Campaign {
             kept_connections: AtomicU64::new(0),
             kept_writes: AtomicU64::new(0),
             repairs: AtomicU64::new(0),
+            moves: AtomicU64::new(0),
+            commands: AtomicU64::new(0),
             failures: Mutex::default(),
             said: Mutex::new(Instant::now()),
         }
@@ -260,7 +312,7 @@ impl Campaign {
         if !self.options.selects(&World::new(seed, false).plan) {
             return true;
         }
-        self.count(seed, run(seed, false));
+        self.count(seed, run(seed, self.options.runs(), false));
         if let Ok(mut said) = self.said.try_lock()
             && said.elapsed() > REPORT_EVERY
         {
@@ -277,6 +329,8 @@ impl Campaign {
         self.writes.fetch_add(outcome.writes, Relaxed);
         self.reads.fetch_add(outcome.reads, Relaxed);
         self.repairs.fetch_add(outcome.repairs, Relaxed);
+        self.moves.fetch_add(outcome.moves.moves, Relaxed);
+        self.commands.fetch_add(outcome.moves.commands, Relaxed);
         self.epochs.fetch_add(u64::try_from(outcome.epochs).unwrap_or(0), Relaxed);
         self.kept_connections.fetch_add(outcome.kept.connections, Relaxed);
         self.kept_writes.fetch_add(outcome.kept.writes, Relaxed);
@@ -291,7 +345,8 @@ impl Campaign {
     fn regressions(&self) {
         for line in REGRESSIONS.lines().filter(|line| !line.starts_with('#')) {
             if let Some(seed) = line.split_whitespace().next().and_then(|seed| seed.parse().ok()) {
-                self.count(seed, run(seed, false));
+                let runs = if line.contains("--moves") { Runs::Moves } else { Runs::Faults };
+                self.count(seed, run(seed, runs, false));
             }
         }
     }
@@ -299,7 +354,7 @@ impl Campaign {
     /// Checks that a seed gives the same run every time.
     fn same_seed_same_bytes(&self) {
         for seed in [3, 5] {
-            let (first, again) = (run(seed, false), run(seed, false));
+            let (first, again) = (run(seed, Runs::Both, false), run(seed, Runs::Both, false));
             self.done.fetch_add(1, Relaxed);
             if (first.fingerprint, first.events) != (again.fingerprint, again.events) {
                 println!("seed {seed} FAILED: two runs of it differ");
@@ -317,7 +372,8 @@ impl Campaign {
         let mean = |sum: &AtomicU64| sum.load(Relaxed) as f64 / done.max(1) as f64;
         println!(
             "{done} seeds in {seconds:.0} s, {failed} failed: {:.1} seeds/s, {:.0} simulated seconds per second, per seed {:.0} events, {:.0} \
-             writes, {:.0} reads, {:.1} epochs; in all, {} connections and {} writes in flight outlasted an epoch, and {} repairs ended",
+             writes, {:.0} reads, {:.1} epochs; in all, {} connections and {} writes in flight outlasted an epoch, {} repairs ended, \
+             and operators made {} moves and ran {} printed commands",
             done as f64 / seconds,
             self.simulated_us.load(Relaxed) as f64 / 1e6 / seconds,
             mean(&self.events),
@@ -326,7 +382,9 @@ impl Campaign {
             mean(&self.epochs),
             self.kept_connections.load(Relaxed),
             self.kept_writes.load(Relaxed),
-            self.repairs.load(Relaxed)
+            self.repairs.load(Relaxed),
+            self.moves.load(Relaxed),
+            self.commands.load(Relaxed)
         );
     }
 }

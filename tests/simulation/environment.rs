@@ -12,6 +12,7 @@ use super::plan::node as node_of;
 use super::schedule::{Event, Purpose, Us, ms};
 use super::server::Death;
 use super::support::environment::{ConnId, DiskChange, Environment, Work};
+use super::support::member_files::as_saved;
 use super::support::quorum_port::QuorumPort;
 use super::support::storage::Storage;
 use super::world::World;
@@ -177,7 +178,8 @@ impl Environment for World {
     fn write_members(&mut self, node: usize, members: Membership) {
         if self.plan.reconfigures {
             let server = &mut self.servers[node];
-            server.members_before = std::mem::replace(&mut server.members, members);
+            let saved = as_saved(&members, &server.members);
+            server.members_before = std::mem::replace(&mut server.members, saved);
         }
     }
 

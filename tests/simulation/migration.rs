@@ -58,7 +58,7 @@ impl Installation {
     }
 }
 
-fn take_zkd_files(disk: &SimDisk) -> ZkdFiles {
+pub(crate) fn take_zkd_files(disk: &SimDisk) -> ZkdFiles {
     let mut files = Vec::new();
     for dir in [Dir::Snapshots, Dir::Logs] {
         let names = disk.names(dir).expect("a disk that works");

@@ -93,48 +93,58 @@ pub(crate) enum FaultEnd {
     Foreign,
 }
 
-struct Entry {
+struct Entry<E> {
     at: Us,
     number: u64,
-    event: Event,
+    event: E,
 }
 
-impl PartialEq for Entry {
+impl<E> PartialEq for Entry<E> {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Entry {}
+impl<E> Eq for Entry<E> {}
 
-impl PartialOrd for Entry {
+impl<E> PartialOrd for Entry<E> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Entry {
+impl<E> Ord for Entry<E> {
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.number).cmp(&(self.at, self.number))
     }
 }
 
 /// All future events.
-#[derive(Default)]
-pub(crate) struct Schedule {
-    heap: BinaryHeap<Entry>,
+pub(crate) struct Schedule<E = Event> {
+    heap: BinaryHeap<Entry<E>>,
     number: u64,
 }
 
-impl Schedule {
+impl<E> Default for Schedule<E> {
+    fn default() -> Self {
+        Self { heap: BinaryHeap::new(), number: 0 }
+    }
+}
+
+impl<E> Schedule<E> {
     /// Adds an event.
-    pub(crate) fn at(&mut self, at: Us, event: Event) {
+    pub(crate) fn at(&mut self, at: Us, event: E) {
         self.number += 1;
         self.heap.push(Entry { at, number: self.number, event });
     }
 
     /// The next event and its time.
-    pub(crate) fn pop(&mut self) -> Option<(Us, Event)> {
+    pub(crate) fn pop(&mut self) -> Option<(Us, E)> {
         self.heap.pop().map(|entry| (entry.at, entry.event))
+    }
+
+    /// Like [`Self::pop`], unless the next event is later than `until`.
+    pub(crate) fn pop_until(&mut self, until: Us) -> Option<(Us, E)> {
+        if self.heap.peek()?.at <= until { self.pop() } else { None }
     }
 }

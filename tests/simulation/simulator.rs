@@ -3,7 +3,8 @@
 //!
 //! A run begins with faults of all kinds; the invariants (one file each) are checked after every step. Then an arbitrary quorum
 //! works and the other servers do not: it must find a leader in time. At last all servers return, and must have every
-//! acknowledged write. `cargo test` runs a fixed set of seeds; `scripts/simulate` runs campaigns and replays single seeds.
+//! acknowledged write. Each seed also has a second run, in which an operator moves, copies and edits two ensembles (`moves`).
+//! `cargo test` runs a fixed set of seeds; `scripts/simulate` runs campaigns and replays single seeds.
 #![allow(clippy::print_stdout, clippy::print_stderr, missing_docs, reason = "a program that prints its progress")]
 
 mod apache;
@@ -23,6 +24,7 @@ mod invariants;
 mod locks;
 mod migration;
 mod model;
+mod moves;
 mod network;
 mod older_peers;
 mod operations;
@@ -66,7 +68,7 @@ fn main() -> ExitCode {
         return campaign::run_search(bound, &options);
     }
     match options.seed {
-        Some(seed) => campaign::replay(seed, options.trace),
+        Some(seed) => campaign::replay(seed, &options),
         None => Campaign::new(options).run(),
     }
 }

@@ -126,7 +126,18 @@ impl World {
         }
         // Servers that have given way wait for the one with the data.
         let has_data = !self.plan.begins_standalone || survivors.contains(&0);
-        has_data && !survivors.is_empty() && configurations.iter().all(|members| self.is_quorum(members, votes))
+        // A server with the new lines may not know where the removed voters are, so none of those can lead it.
+        let has_kept_majority = self.plan.new_lines.as_ref().is_none_or(|lines| {
+            let has_new_lines = |node: &usize| self.servers[*node].members.committed() == lines;
+            let is_required = configurations.iter().any(|members| members.same_quorums(&self.plan.ensemble));
+            !is_required
+                || !survivors.iter().any(has_new_lines)
+                || self.plan.ensemble.is_quorum(|sid| lines.is_voter(sid) && votes(sid))
+        });
+        has_data
+            && has_kept_majority
+            && !survivors.is_empty()
+            && configurations.iter().all(|members| self.is_quorum(members, votes))
     }
 
     fn is_quorum(&self, members: &Ensemble, is_in: impl Fn(Sid) -> bool) -> bool {

@@ -9,6 +9,7 @@ pub(crate) mod disk;
 pub(crate) mod environment;
 pub(crate) mod executor;
 pub(crate) mod log_writer;
+pub(crate) mod member_files;
 pub(crate) mod quorum_port;
 pub(crate) mod standalone;
 pub(crate) mod storage;

@@ -235,7 +235,8 @@ impl Setting {
 }
 
 /// Whether a file is TOML, by its name.
-fn is_toml(file: &str) -> bool {
+#[must_use]
+pub fn is_toml(file: &str) -> bool {
     file.to_ascii_lowercase().ends_with(".toml")
 }
 

@@ -90,12 +90,6 @@ impl ServerAddress {
 }
 
 impl ServerSpec {
-    /// Whether both entries have an address for other servers in common.
-    #[must_use]
-    pub fn shares_address(&self, other: &Self) -> bool {
-        self.addresses.iter().any(|address| other.addresses.contains(address))
-    }
-
     /// Whether an address for other servers is a wildcard, which says where to listen and not how to reach this server.
     #[must_use]
     pub fn has_wildcard(&self) -> bool {

@@ -100,9 +100,9 @@ fn unsafe_state(setup: &Setup, world: &World, newest: &str) -> Option<String> {
 /// Liveness. Some server with data can lead: the servers that have no more than it, and that hear of it from one of their voters,
 /// are a quorum of its configuration and of its last leader's.
 fn must_recover(setup: &Setup) -> bool {
-    let is_voter_at = |id, voter| {
-        setup.voters(id).contains(&voter) || setup.data(id) != Some(Data::Empty) && setup.old.contains(&voter)
-    };
+    // A server has the addresses of its last leader's voters only until it restarts.
+    let is_voter_at =
+        |id, voter| setup.voters(id).contains(&voter) || setup.fate(id) == Fate::Runs && setup.old.contains(&voter);
     let can_lead = |id| {
         let own = setup.data(id);
         let can_vote = |other| setup.data(other).is_some_and(|data| data > Data::LogLost) && setup.data(other) <= own;

@@ -1,8 +1,8 @@
 """Operators rename hosts, copy ensembles, put old files back, scale down and up, and restore by hand. What do the servers do?
 
 Each row of TABLE runs without reconfigEnabled, with it, and after a reconfiguration that has replaced server 3 by server 4.
-The table has Apache's result beside zkd's; --apache checks that column on Apache 3.9. For zkd, every cell also checks the four
-sentences of docs/membership.md, "Edited files and copied data":
+The table has Apache's result beside zkd's; --apache checks that column on Apache 3.9. For zkd, every cell also checks these
+promises of docs/membership.md, "Edited files and copied data":
 
 1. The files still have the entries that the operator has installed.
 2. Nobody connects to an address that is no longer in the files, and /zookeeper/config shows the members in effect.
@@ -152,6 +152,8 @@ class Outcome:
 
     wanted: set[str]
     command: str = "zkd recover"
+    # What a standalone server has shown in /zookeeper/config on the way.
+    shown_alone: frozenset[str] = frozenset()
 
 
 def rename(site: Site, count: int) -> Outcome:
@@ -188,6 +190,18 @@ def copy_one(site: Site, edits_in_place: bool) -> Outcome:
         site.install(copy, [copy])
     copy.launch()
     return Outcome(entries([copy]))
+
+
+def split_off_one(site: Site) -> Outcome:
+    """It keeps its address, which is all that its new entries have in common with the old ones."""
+    alone, *others = site.members
+    for other in others:
+        site.vacate(other)
+        site.members.remove(other)
+        site.retired.append(other)
+    site.install(alone, [alone])
+    alone.launch()
+    return Outcome(entries([alone]))
 
 
 def old_file_on_one(site: Site) -> Outcome:
@@ -227,6 +241,7 @@ def scale_down_and_up(site: Site) -> Outcome:
     site.install(alone, [], standaloneEnabled="true")
     alone.launch()
     site.write(through=alone)
+    shown_alone = entries_in((site.ensemble.tree(alone)["/zookeeper/config"][0] or b"").decode())
     alone.stop()
     for member in site.members:
         site.install(member, site.members)
@@ -236,23 +251,49 @@ def scale_down_and_up(site: Site) -> Outcome:
     for member in others:
         member.launch()
         site.ensemble.wait_for_roles()
-    return Outcome(entries(site.members))
+    return Outcome(entries(site.members), shown_alone=frozenset(shown_alone))
+
+
+def database(member: Member) -> Path:
+    return Path(member.server.data_dir, "version-2")
+
+
+def snapshots_and_logs(member: Member) -> dict[str, bytes]:
+    return {file.name: file.read_bytes() for file in database(member).iterdir() if file.name.startswith(("snapshot.", "log."))}
+
+
+def replace_databases(site: Site, files: dict[str, bytes]) -> None:
+    for member in site.members:
+        shutil.rmtree(database(member))
+        database(member).mkdir()
+        for name, content in files.items():
+            (database(member) / name).write_bytes(content)
 
 
 def restore_by_hand(site: Site) -> Outcome:
     """One member's snapshots and logs are saved. Later they replace the database of every member."""
-    databases = [Path(member.server.data_dir, "version-2") for member in site.members]
-    saved = {file.name: file.read_bytes() for file in databases[0].iterdir() if file.name.startswith(("snapshot.", "log."))}
+    saved = snapshots_and_logs(site.members[0])
     restored = list(site.written)
     site.start()
     site.write()
     site.stop()
     site.written = restored
-    for database in databases:
-        shutil.rmtree(database)
-        database.mkdir()
-        for name, content in saved.items():
-            (database / name).write_bytes(content)
+    replace_databases(site, saved)
+    site.ensemble.launch()
+    return Outcome(entries(site.members))
+
+
+def refresh_by_hand(site: Site) -> Outcome:
+    """An ensemble on other hosts has files of its own. It gets snapshots and logs with a later reconfiguration than those."""
+    saved = snapshots_and_logs(site.members[0])
+    site.move(site.members)
+    replace_databases(site, {})
+    for member in site.members:
+        site.install(member, site.members)
+    site.start()
+    wait_until(lambda: all(dynamic_file_in_use(member) for member in site.members), "the members are not saved")
+    site.stop()
+    replace_databases(site, saved)
     site.ensemble.launch()
     return Outcome(entries(site.members))
 
@@ -274,15 +315,18 @@ TABLE = (
     # The one member may lack acknowledged writes, and the others may still serve.
     Row("copy one member", lambda site: copy_one(site, edits_in_place=False), zkd=REFUSES, apache=SERVES),
     Row("copy one member and edit its files", lambda site: copy_one(site, edits_in_place=True), zkd=REFUSES, apache=SERVES),
+    Row("split one member off", split_off_one, zkd=REFUSES, apache=SERVES, variants=(STATIC, ENABLED)),
     Row("put an old file back on one", old_file_on_one, zkd=SERVES, apache=SERVES),
     Row("put old files back on all", old_files_on_all, zkd=SERVES, apache=SERVES),
     Row("put old files back after most were replaced", old_files_after_a_replaced_majority, zkd=REFUSES, apache=REFUSES, variants=(RECONFIGURED,)),
     Row("scale down and up", scale_down_and_up, zkd=SERVES, apache=SERVES),
     Row("restore by hand", restore_by_hand, zkd=SERVES, apache=SERVES),
+    Row("refresh another ensemble by hand", refresh_by_hand, zkd=SERVES, apache=SERVES, variants=(RECONFIGURED,)),
 )
 
 
 def check_service(site: Site, outcome: Outcome, is_zkd: bool) -> None:
+    assert not (is_zkd and outcome.shown_alone), f"a standalone server has shown {outcome.shown_alone}"
     site.ensemble.wait_for_roles()
     for member in site.members:
         tree = site.ensemble.tree(member)

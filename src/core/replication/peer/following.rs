@@ -497,7 +497,10 @@ impl Learner {
         let number = epoch.number;
         let accepted = core.epochs.accepted;
         if number < accepted {
-            let reason = format!("the leader's epoch {number} is older than the accepted epoch {accepted}");
+            let reason = format!(
+                "the leader's epoch {number} is older than the accepted epoch {accepted}; if the other members were emptied or \
+                 rolled back, resynchronise this server"
+            );
             return Err(Leave::avoiding(self.leader, core.avoid_time(), &reason));
         }
         if number == accepted {

@@ -7,7 +7,7 @@ use super::learner_sync::SyncMethod;
 use super::outbox::Outbox;
 use super::role_status::LearnerStatus;
 use crate::events::Event;
-use crate::replication::zab::{DigestMessage, Ensemble, LearnerInfo, Membership, Packet, PeerFeatures};
+use crate::replication::zab::{DigestMessage, LearnerInfo, Membership, Packet, PeerFeatures};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::{Epoch, LinkId, Sid, Zxid};
 
@@ -260,7 +260,7 @@ pub(super) fn too_new(info: LearnerInfo, core: &Core) -> Option<String> {
         return Some(format!("it has accepted the last possible epoch, {}", info.epoch));
     }
     // A server whose files have no version may have newer members in its database than this learner has.
-    let config_version = core.membership().configurations().map(Ensemble::version).max().unwrap_or(0);
+    let config_version = core.membership().newest_version();
     if info.config_version > config_version {
         return Some(format!("its configuration {:x} is newer than {config_version:x}", info.config_version));
     }

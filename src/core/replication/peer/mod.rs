@@ -106,6 +106,8 @@ pub enum Input {
         /// Whether it can be reached now.
         is_reachable: bool,
     },
+    /// The present election connection of a server has an address in its `server.N` entry.
+    ElectionAtConfiguredAddress(Sid),
     /// A learner has connected to the quorum port, or to `observerMasterPort`.
     LearnerConnected(LinkId),
     /// The next FOLLOWERINFO or OBSERVERINFO comes from an address in the `server.N` entry of the `myid` in it.

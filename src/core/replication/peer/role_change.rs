@@ -104,11 +104,8 @@ impl QuorumPeer {
         self.core.note_config(from, &members);
         let Role::Looking { .. } = self.role else { return Ok(()) };
         let Some(election) = &mut self.election else { return Ok(()) };
-        let is_news = self.core.adopt_members(now, members.clone());
-        self.core.learn_candidates(from, &members);
-        if let Some(second) = heard.second_members() {
-            self.core.learn_candidates(from, &second);
-        }
+        let is_news = self.core.adopt_members(now, from, &members);
+        self.core.learn_candidates(from, &members, heard.second_members().as_ref());
         if !is_news {
             return Ok(());
         }

@@ -340,11 +340,15 @@ impl QuorumPeer {
                     election.receive(now, from, &notification, self.core.membership());
                 }
             }
-            Input::Reachable { server, is_reachable } => match &mut self.election {
-                Some(election) if is_reachable => election.connected(server, self.core.membership()),
-                Some(election) => election.unreachable(server),
-                None => {}
-            },
+            Input::Reachable { server, is_reachable } => {
+                self.core.members.set_at_configured_address(server, false);
+                match &mut self.election {
+                    Some(election) if is_reachable => election.connected(server, self.core.membership()),
+                    Some(election) => election.unreachable(server),
+                    None => {}
+                }
+            }
+            Input::ElectionAtConfiguredAddress(server) => self.core.members.set_at_configured_address(server, true),
             Input::PeerInputPaused => {
                 self.core.pauses.note_pause(now);
                 self.core.detector.backlogged_at = Some(now.instant);

@@ -313,9 +313,10 @@ impl Context {
         }
         let text = |ensemble: &Ensemble| ensemble.text().into();
         let candidate = vote.candidate().filter(|candidate| !membership.committed().may_lead(candidate.sid));
-        let previous = candidate.and_then(|named| membership.previous().iter().find(|old| old.may_lead(named.sid)));
-        let (config, second_config) =
-            (Some(text(membership.committed())), membership.proposed().or(previous).map(text));
+        let reported = candidate.and_then(|named| membership.reported().find(|(sid, _)| *sid == named.sid));
+        let reported = reported.map(|(_, server)| Ensemble::new(0, [server.clone()]));
+        let config = Some(text(membership.committed()));
+        let second_config = membership.proposed().or(reported.as_ref()).map(text);
         let message = Notification {
             state,
             vote,

@@ -206,11 +206,12 @@ impl Ensemble {
         self.voters == other.voters && own.groups == theirs.groups && own.weights == theirs.weights
     }
 
-    /// Whether a server has the same address in both. A wildcard is no address.
+    /// Whether both have the same entries, whatever their versions are. A wildcard equals any host.
     #[must_use]
-    pub fn shares_address(&self, other: &Self) -> bool {
-        let is_same = |one: &ServerSpec, other: &ServerSpec| !one.has_wildcard() && one.shares_address(other);
-        self.servers().any(|(sid, server)| other.server(sid).is_some_and(|known| is_same(server, known)))
+    pub fn same_entries(&self, other: &Self) -> bool {
+        let own = self.clone().without_wildcards(other);
+        let theirs = other.clone().without_wildcards(self);
+        own.servers().eq(theirs.servers()) && self.same_quorums(other)
     }
 
     /// Whether both have the same servers with the same roles, addresses and quorums. Like Apache, this treats two configurations

@@ -22,7 +22,7 @@ pub struct EnsembleRecord {
     /// reached it again. Without this, a crash during the synchronisation would leave what looks like the work of Apache.
     pub dropped_epoch: Option<Epoch>,
     /// The configurations of which the last leader required a quorum: one, or several while the static configuration changes.
-    /// Empty with `reconfigEnabled`: then the txn log tells the members.
+    /// With `reconfigEnabled`, the last one is the committed one.
     pub configurations: Vec<Ensemble>,
     /// The members that may be serving without leases (rule C7); `None` if the last leader has not said that.
     pub unleased: Option<BTreeSet<Sid>>,
@@ -65,6 +65,9 @@ impl EnsembleRecord {
         for line in sections.next().unwrap_or_default() {
             record.epochs.begin(epoch(line).ok_or_else(|| format!("{line:?} is not a valid epoch entry"))?);
         }
+        for start in text.lines().filter_map(|line| epoch(line.strip_prefix(BEFORE_FORK)?)) {
+            record.epochs.add_before_fork(start);
+        }
         for members in sections {
             if !members.iter().any(|line| line.starts_with("version=")) {
                 return Err("a configuration in it is incomplete".to_owned());
@@ -101,6 +104,8 @@ const CHECKSUM: &str = "# CRC-32 ";
 const UNLEASED: &str = "# members without leases:";
 /// Begins the line with [`EnsembleRecord::dropped_epoch`], which earlier releases take for a comment.
 const DROPPED: &str = "# dropped epoch:";
+/// Begins a line with one of [`EpochHistory::before_forks`], which earlier releases take for a comment.
+const BEFORE_FORK: &str = "# before the fork:";
 /// The line before each configuration.
 const MEMBERS: &str = "members";
 
@@ -128,6 +133,9 @@ impl fmt::Display for EnsembleRecord {
         for EpochStart { epoch, after, mark } in self.epochs.starts() {
             writeln!(f, "epoch {epoch} after {:x} mark {mark:x}", after.0)?;
         }
+        for EpochStart { epoch, after, mark } in self.epochs.before_forks() {
+            writeln!(f, "{BEFORE_FORK} epoch {epoch} after {:x} mark {mark:x}", after.0)?;
+        }
         for members in &self.configurations {
             writeln!(f, "{MEMBERS}\n{}", members.text())?;
         }
@@ -151,6 +159,7 @@ mod tests {
         };
         record.epochs.begin(EpochStart { epoch: 1, after: Zxid::ZERO, mark: u64::MAX });
         record.epochs.begin(EpochStart { epoch: 2, after: Zxid::new(1, 17), mark: 0 });
+        record.epochs.fork(Zxid::new(2, 3), &mut fastrand::Rng::with_seed(1));
         assert_eq!(EnsembleRecord::parse(&record.to_string()), Ok(record));
         assert_eq!(EnsembleRecord::parse(&EnsembleRecord::default().to_string()), Ok(EnsembleRecord::default()));
     }

@@ -5,8 +5,9 @@
 //! draws a random mark for its epoch and sends it to the zkd servers that follow it, and every zkd server keeps the list on disk.
 //! If a member knows that a txn is committed, it can then check whether a leader's history includes that txn.
 //!
-//! A standalone server that writes on a member's data goes on with the zxids of that member's epoch, as Apache does. It gives the
-//! epoch a mark of a kind that matches no other, not even a missing one, and notes after which txn it began to write.
+//! A standalone server that writes on a member's data goes on with the zxids of that member's epoch, as Apache does. It notes a
+//! *fork*: after which txn it began to write, and a mark of a kind that matches no other, not even a missing one. The leader's mark
+//! still stands for the txns before the fork.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,6 +22,9 @@ const EPOCHS_MAX: usize = 500;
 
 /// The upper half of a standalone server's mark. Leaders draw their marks below it.
 const STANDALONE: u64 = 0x7374_616e << 32;
+
+/// Precedes [`EpochHistory::before_forks`] in LEADERINFO.
+const FORKS_MARK: &[u8; 4] = b"frk1";
 
 /// The identity of an ensemble: the lower half of its first leader's mark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,7 +66,10 @@ const fn is_standalone(mark: u64) -> bool {
 /// The epochs of a history, oldest first.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct EpochHistory {
+    /// A fork has the place of its epoch here, because earlier releases know only this list.
     starts: Vec<EpochStart>,
+    /// How leaders began the epochs that have a fork.
+    before_forks: Vec<EpochStart>,
 }
 
 impl EpochHistory {
@@ -70,6 +77,22 @@ impl EpochHistory {
     #[must_use]
     pub fn starts(&self) -> &[EpochStart] {
         &self.starts
+    }
+
+    /// How leaders began the epochs for which [`Self::starts`] has a fork, as far as that is known.
+    #[must_use]
+    pub fn before_forks(&self) -> &[EpochStart] {
+        &self.before_forks
+    }
+
+    /// Adds one of [`Self::before_forks`]. It is ignored unless its epoch has a fork, and nothing before that yet.
+    pub fn add_before_fork(&mut self, start: EpochStart) {
+        if self.fork_of(start.epoch).is_some()
+            && self.leaders_start(start.epoch).is_none()
+            && !is_standalone(start.mark)
+        {
+            self.before_forks.push(start);
+        }
     }
 
     /// The newest epoch in the list.
@@ -81,81 +104,119 @@ impl EpochHistory {
     /// Adds a new epoch. It replaces an earlier attempt with the same number, and all epochs after that. Epochs that began after
     /// a later txn are not in this history either: a learner records them before it has their txns.
     pub fn begin(&mut self, start: EpochStart) {
-        self.starts.retain(|earlier| earlier.epoch < start.epoch && earlier.after <= start.after);
+        self.retain(|earlier| earlier.epoch < start.epoch && earlier.after <= start.after);
         self.starts.push(start);
         if self.starts.len() > EPOCHS_MAX {
             // The first mark is the ensemble's identity.
-            self.starts.remove(usize::from(self.starts[0].has_leaders_mark()));
+            let has_identity = self.beginnings().next().is_some_and(EpochStart::has_leaders_mark);
+            let dropped = self.starts[usize::from(has_identity)].epoch;
+            self.retain(|start| start.epoch != dropped);
         }
+    }
+
+    /// Removes entries. If only the fork of an epoch goes, the leader's entry has its place again.
+    fn retain(&mut self, keeps: impl Fn(&EpochStart) -> bool) {
+        let before = std::mem::take(self);
+        for start in &before.starts {
+            let of_leader = before.before_forks.iter().find(|first| first.epoch == start.epoch);
+            if keeps(start) {
+                self.starts.push(*start);
+                self.before_forks.extend(of_leader);
+            } else {
+                self.starts.extend(of_leader.filter(|first| keeps(first)));
+            }
+        }
+    }
+
+    /// How each epoch began, oldest first. If only its fork is known, that stands in.
+    fn beginnings(&self) -> impl Iterator<Item = &EpochStart> {
+        self.starts
+            .iter()
+            .map(|start| self.before_forks.iter().find(|first| first.epoch == start.epoch).unwrap_or(start))
     }
 
     /// `None` if no zkd server has led this history.
     #[must_use]
     pub fn ensemble_id(&self) -> Option<EnsembleId> {
-        self.starts.iter().find(|start| start.has_leaders_mark()).map(|first| EnsembleId(first.mark as u32))
+        self.beginnings().find(|start| start.has_leaders_mark()).map(|first| EnsembleId(first.mark as u32))
     }
 
     /// A standalone server goes on after the txn `last`, so that its txns differ from those with the same zxids in any ensemble.
     pub fn fork(&mut self, last: Zxid, random: &mut fastrand::Rng) {
         let epoch = last.epoch();
-        let earlier_fork = self.start_of(epoch).filter(|start| is_standalone(start.mark));
-        let after = earlier_fork.map_or(last, |start| start.after);
+        let of_leader = self.leaders_start(epoch).copied();
+        let after = self.fork_of(epoch).map_or(last, |earlier_fork| earlier_fork.after);
         self.begin(EpochStart { epoch, after, mark: STANDALONE | u64::from(random.u32(..)) });
+        self.before_forks.extend(of_leader);
     }
 
     /// Removes the epochs that the other list lacks, unless it has dropped them for their age.
     pub fn keep_common(&mut self, other: &Self) {
         let is_old = |start: &EpochStart| other.starts.len() == EPOCHS_MAX && start.epoch < other.starts[1].epoch;
-        self.starts.retain(|start| is_old(start) || other.starts.contains(start));
+        self.retain(|start| is_old(start) || other.starts.contains(start) || other.before_forks.contains(start));
     }
 
     /// Removes the epochs after this one.
     pub fn truncate(&mut self, last: Epoch) {
-        self.starts.retain(|start| start.epoch <= last);
+        self.retain(|start| start.epoch <= last);
     }
 
     /// Whether both lists have this epoch, and disagree about the txn before it.
     #[must_use]
     pub fn begins_elsewhere(&self, epoch: Epoch, other: &Self) -> bool {
-        self.start_of(epoch).zip(other.start_of(epoch)).is_some_and(|(here, there)| here.after != there.after)
+        self.beginning_of(epoch).zip(other.beginning_of(epoch)).is_some_and(|(here, there)| here.after != there.after)
     }
 
-    fn start_of(&self, epoch: Epoch) -> Option<&EpochStart> {
-        self.starts.iter().find(|start| start.epoch == epoch)
+    fn beginning_of(&self, epoch: Epoch) -> Option<&EpochStart> {
+        self.beginnings().find(|start| start.epoch == epoch)
     }
 
-    /// The mark of an epoch; 0 if it has none, or is not in the list.
-    fn mark_of(&self, epoch: Epoch) -> u64 {
-        self.start_of(epoch).map_or(0, |start| start.mark)
+    fn leaders_start(&self, epoch: Epoch) -> Option<&EpochStart> {
+        self.beginning_of(epoch).filter(|start| !is_standalone(start.mark))
+    }
+
+    fn fork_of(&self, epoch: Epoch) -> Option<&EpochStart> {
+        self.starts.iter().find(|start| start.epoch == epoch && is_standalone(start.mark))
+    }
+
+    /// The mark of the server that has made a txn; 0 if it has none, or is not in the list.
+    fn mark_at(&self, txn: Zxid) -> u64 {
+        let fork = self.fork_of(txn.epoch()).filter(|fork| txn > fork.after);
+        fork.or_else(|| self.leaders_start(txn.epoch())).map_or(0, |start| start.mark)
     }
 
     /// Whether a standalone server has written the last txns of this epoch. No leader has epoch 0.
     #[must_use]
     pub fn is_standalone(&self, epoch: Epoch) -> bool {
-        epoch == 0 || is_standalone(self.mark_of(epoch))
+        epoch == 0 || self.fork_of(epoch).is_some()
     }
 
     /// Whether one of the epochs had a leader without a mark.
     #[must_use]
     pub fn was_led_by_apache(&self) -> bool {
-        self.starts.iter().any(|start| start.mark == 0)
+        self.beginnings().any(|start| start.mark == 0)
     }
 
     /// Whether both lists have an epoch with the same mark, which proves that the histories have one origin.
     #[must_use]
     pub fn has_common_epoch(&self, other: &Self) -> bool {
-        self.starts.iter().any(|start| start.mark != 0 && start.mark == other.mark_of(start.epoch))
+        let theirs = || other.starts.iter().chain(&other.before_forks);
+        let mut marked = self.starts.iter().chain(&self.before_forks).filter(|start| start.mark != 0);
+        marked.any(|own| theirs().any(|start| (start.epoch, start.mark) == (own.epoch, own.mark)))
+    }
+
+    /// Whether the marks prove that one server has made the txns with the zxid `txn` in both histories.
+    #[must_use]
+    pub fn agrees_at(&self, txn: Zxid, other: &Self) -> bool {
+        let mark = self.mark_at(txn);
+        mark != 0 && mark == other.mark_at(txn)
     }
 
     /// Whether this history is known to have another txn with the zxid `txn` than the history with the epochs `other`.
     #[must_use]
     pub fn differs_at(&self, txn: Zxid, other: &Self) -> bool {
-        let here = self.mark_of(txn.epoch());
-        let there = other.mark_of(txn.epoch());
-        let is_before_fork = self.start_of(txn.epoch()).is_some_and(|start| txn <= start.after);
-        if is_standalone(here) && !is_standalone(there) && is_before_fork {
-            return false;
-        }
+        let here = self.mark_at(txn);
+        let there = other.mark_at(txn);
         here != there && (here != 0 && there != 0 || is_standalone(here) || is_standalone(there))
     }
 
@@ -163,8 +224,20 @@ impl EpochHistory {
     /// tell, the answer is no.
     #[must_use]
     pub fn lacks(&self, txn: Zxid, of: &Self) -> bool {
-        let next = self.starts.iter().find(|start| start.epoch > txn.epoch());
-        self.differs_at(txn, of) || next.is_some_and(|next| next.after < txn)
+        self.differs_at(txn, of) || self.went_on_without(txn)
+    }
+
+    /// Whether the next epoch of this history began before the zxid `txn`.
+    #[must_use]
+    pub fn went_on_without(&self, txn: Zxid) -> bool {
+        let next = self.beginnings().find(|start| start.epoch > txn.epoch());
+        next.is_some_and(|next| next.after < txn)
+    }
+
+    /// Whether the list has this epoch.
+    #[must_use]
+    pub fn has_epoch(&self, epoch: Epoch) -> bool {
+        self.beginning_of(epoch).is_some()
     }
 
     /// The last txn before each epoch, as far as the list tells it exactly. An epoch without txns has none.
@@ -188,29 +261,52 @@ impl EpochHistory {
     /// # Errors
     /// If the bytes end too early, or the epochs are not in order.
     pub fn decode(input: &[u8]) -> Parsed<'_, Self> {
-        let (mut input, count) = int(input)?;
-        let mut starts: Vec<EpochStart> = Vec::new();
-        for _ in 0..count {
-            let (rest, epoch) = int(input)?;
-            let (rest, after) = long(rest)?;
-            let (rest, mark) = long(rest)?;
-            if starts.last().is_some_and(|last| last.epoch >= epoch) || starts.len() == EPOCHS_MAX {
-                return fail(JuteError::Value(epoch));
-            }
-            starts.push(EpochStart { epoch, after: Zxid(after), mark: mark.cast_unsigned() });
-            input = rest;
-        }
-        Ok((input, Self { starts }))
+        let (rest, starts) = decode_starts(input)?;
+        Ok((rest, Self { starts, before_forks: Vec::new() }))
     }
 
-    /// Appends the list as it is sent in LEADERINFO.
+    /// Appends [`Self::starts`] as they are sent in LEADERINFO.
     pub fn encode(&self, out: &mut impl BufMut) {
-        out.length(self.starts.len());
-        for start in &self.starts {
-            out.int(start.epoch);
-            out.long(start.after.0);
-            out.long(start.mark.cast_signed());
+        encode_starts(&self.starts, out);
+    }
+
+    /// Adds what [`Self::encode_before_forks`] wrote. Other bytes are ignored.
+    pub fn decode_before_forks(&mut self, input: &[u8]) {
+        let Some(Ok((_, starts))) = input.strip_prefix(FORKS_MARK).map(decode_starts) else { return };
+        starts.into_iter().for_each(|start| self.add_before_fork(start));
+    }
+
+    /// Appends [`Self::before_forks`], if there are any. They end LEADERINFO, where earlier releases ignore them.
+    pub fn encode_before_forks(&self, out: &mut impl BufMut) {
+        if !self.before_forks.is_empty() {
+            out.put_slice(FORKS_MARK);
+            encode_starts(&self.before_forks, out);
         }
+    }
+}
+
+fn decode_starts(input: &[u8]) -> Parsed<'_, Vec<EpochStart>> {
+    let (mut input, count) = int(input)?;
+    let mut starts: Vec<EpochStart> = Vec::new();
+    for _ in 0..count {
+        let (rest, epoch) = int(input)?;
+        let (rest, after) = long(rest)?;
+        let (rest, mark) = long(rest)?;
+        if starts.last().is_some_and(|last| last.epoch >= epoch) || starts.len() == EPOCHS_MAX {
+            return fail(JuteError::Value(epoch));
+        }
+        starts.push(EpochStart { epoch, after: Zxid(after), mark: mark.cast_unsigned() });
+        input = rest;
+    }
+    Ok((input, starts))
+}
+
+fn encode_starts(starts: &[EpochStart], out: &mut impl BufMut) {
+    out.length(starts.len());
+    for start in starts {
+        out.int(start.epoch);
+        out.long(start.after.0);
+        out.long(start.mark.cast_signed());
     }
 }
 
@@ -280,6 +376,36 @@ mod tests {
             other.fork(Zxid::new(2, 2), &mut fastrand::Rng::with_seed(3));
             assert!(alone.lacks(common, &other), "another standalone server has written that txn");
         }
+    }
+
+    #[test]
+    fn a_fork_keeps_the_leaders_mark_and_the_beginning_of_its_epoch() {
+        let ensemble = history(&[(1, Zxid::ZERO, 7), (2, Zxid::new(1, 9), 8)]);
+        let mut alone = ensemble.clone();
+        alone.fork(Zxid::new(2, 30), &mut fastrand::Rng::with_seed(1));
+        alone.fork(Zxid::new(2, 40), &mut fastrand::Rng::with_seed(2));
+        let rolled_back = history(&[(1, Zxid::ZERO, 7), (2, Zxid::new(1, 3), 9)]);
+        assert!(alone.lacks(Zxid::new(2, 5), &rolled_back), "another leader had that epoch");
+        assert!(alone.lacks(Zxid::new(1, 10), &ensemble), "the epoch began without that txn");
+        assert!(alone.agrees_at(Zxid::new(2, 30), &ensemble) && !alone.agrees_at(Zxid::new(2, 31), &ensemble));
+
+        let mut common = ensemble.clone();
+        common.keep_common(&alone);
+        assert_eq!(common, ensemble);
+        alone.keep_common(&ensemble);
+        assert_eq!(alone, ensemble);
+    }
+
+    #[test]
+    fn a_fork_of_the_first_epoch_keeps_the_identity_also_on_the_wire() {
+        let mut alone = history(&[(1, Zxid::ZERO, 7)]);
+        alone.fork(Zxid::new(1, 30), &mut fastrand::Rng::with_seed(1));
+        let mut bytes = Vec::new();
+        alone.encode(&mut bytes);
+        alone.encode_before_forks(&mut bytes);
+        let (rest, mut decoded) = EpochHistory::decode(&bytes).expect("a list");
+        decoded.decode_before_forks(rest);
+        assert_eq!((decoded.ensemble_id(), decoded), (Some(EnsembleId(7)), alone));
     }
 
     #[test]

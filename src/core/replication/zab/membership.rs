@@ -7,43 +7,29 @@ use super::{Ensemble, EnsembleError, Oracle, Quorums};
 use crate::config::{Config, ServerSpec};
 use crate::wire::ids::{Sid, Zxid};
 
-/// The configurations of which a server requires a quorum. Its invariants are checked after every change.
+/// The configurations of which a server requires a quorum, and the servers whose addresses it may use.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Membership {
     committed: Ensemble,
-    transition: Transition,
-    /// With `reconfigEnabled`: members that the database has and the files lack, oldest first. Their quorums are required too,
-    /// because those have the acknowledged writes. Their addresses are never used: the data may be a copy.
-    in_database: Vec<Ensemble>,
-    /// Servers that may lead according to other members' configurations, and of which this server has no address itself. They
-    /// can be voted for and followed.
+    /// With `reconfigEnabled`: the log proposes this configuration, and this server does not know that it is committed.
+    proposed: Option<Ensemble>,
+    /// The members that this server's data come from, unless they are the active ones. Their quorums are required until a leader is
+    /// established, because those have the acknowledged writes. They count by ID alone: the data may be a copy.
+    earlier: Vec<Ensemble>,
+    /// While the active members have no version: the newest one in the files and in the database. Older members are no news.
+    version_min: i64,
+    /// Servers that may lead according to a leader or to a server in the files, and of which this server has no address itself.
+    /// They can be voted for and followed.
     reported: BTreeMap<Sid, ServerSpec>,
     /// A server that is an observer whatever the configurations say: that of `zkd migrate trial`, which no member lists.
     guest: Option<Sid>,
-}
-
-/// A change of members that is under way. Until it ends, quorums are joint quorums.
-#[derive(Clone, PartialEq, Eq, Debug)]
-enum Transition {
-    None,
-    /// With `reconfigEnabled`: the log proposes this configuration, and this server does not know that it is committed.
-    To(Ensemble),
-    /// Without `reconfigEnabled`: this server's last leader required quorums of these configurations, and the static
-    /// configuration differs from them.
-    From(Vec<Ensemble>),
 }
 
 impl Membership {
     /// A membership with no change in progress.
     #[must_use]
     pub const fn settled(committed: Ensemble) -> Self {
-        Self {
-            committed,
-            transition: Transition::None,
-            in_database: Vec::new(),
-            reported: BTreeMap::new(),
-            guest: None,
-        }
+        Self { committed, proposed: None, earlier: Vec::new(), version_min: 0, reported: BTreeMap::new(), guest: None }
     }
 
     /// The same, for a server that observes whatever the configurations say.
@@ -80,30 +66,29 @@ impl Membership {
     /// The configuration that a reconfiguration in the log proposes.
     #[must_use]
     pub const fn proposed(&self) -> Option<&Ensemble> {
-        if let Transition::To(proposed) = &self.transition { Some(proposed) } else { None }
-    }
-
-    /// The configurations of the last leader that differ from this server's static configuration.
-    #[must_use]
-    pub fn previous(&self) -> &[Ensemble] {
-        if let Transition::From(previous) = &self.transition { previous } else { &[] }
+        self.proposed.as_ref()
     }
 
     /// Every configuration of which a quorum is required, the active one first.
     pub fn configurations(&self) -> impl Iterator<Item = &Ensemble> {
-        std::iter::once(&self.committed).chain(self.proposed()).chain(self.earlier())
+        self.addressed().chain(&self.earlier)
     }
 
     /// The configurations of which a quorum is required only because this server's data come from them.
-    pub fn earlier(&self) -> impl Iterator<Item = &Ensemble> {
-        self.previous().iter().chain(&self.in_database)
+    #[must_use]
+    pub fn earlier(&self) -> &[Ensemble] {
+        &self.earlier
     }
 
-    /// The configurations whose addresses this server uses. A previous one counts only if the files name one of its servers:
-    /// otherwise the data were copied or moved, and its servers are another ensemble or are gone.
+    /// The configurations whose addresses this server uses.
     pub fn addressed(&self) -> impl Iterator<Item = &Ensemble> {
-        let previous = self.previous().iter().filter(|members| members.shares_address(&self.committed));
-        std::iter::once(&self.committed).chain(self.proposed()).chain(previous)
+        std::iter::once(&self.committed).chain(self.proposed())
+    }
+
+    /// The newest version that this server has seen anywhere.
+    #[must_use]
+    pub fn newest_version(&self) -> i64 {
+        self.configurations().map(Ensemble::version).fold(self.version_min, i64::max)
     }
 
     /// The voters that this server calls by itself.
@@ -119,7 +104,7 @@ impl Membership {
     #[must_use]
     pub fn can_reach_earlier_quorums(&self) -> bool {
         let can_vote = |sid| self.addressed().any(|members| members.is_voter(sid)) || self.reported.contains_key(&sid);
-        self.earlier().all(|members| members.is_quorum(can_vote))
+        self.earlier.iter().all(|members| members.is_quorum(can_vote))
     }
 
     fn has_address_of_candidate(&self, sid: Sid) -> bool {
@@ -151,10 +136,10 @@ impl Membership {
         self.configurations().any(|members| members.may_lead(sid))
     }
 
-    /// Whether a server may lead according to this server or to another member.
+    /// Whether a server may lead according to this server or to another member, and its address is known.
     #[must_use]
     pub fn is_electable(&self, sid: Sid) -> bool {
-        self.may_lead(sid) || self.reported.contains_key(&sid)
+        self.has_address_of_candidate(sid) || self.reported.contains_key(&sid)
     }
 
     /// The servers that may lead according to other members only.
@@ -190,13 +175,13 @@ impl Membership {
     /// While this server serves: the active configuration at its leader. A follower's static configuration may differ.
     #[must_use]
     pub fn of_leader(&self) -> &Ensemble {
-        self.previous().last().unwrap_or(&self.committed)
+        self.earlier.last().unwrap_or(&self.committed)
     }
 
     /// One server. A proposed address takes precedence.
     #[must_use]
     pub fn server(&self, sid: Sid) -> Option<&ServerSpec> {
-        let own = self.proposed().into_iter().chain(self.addressed()).find_map(|members| members.server(sid));
+        let own = self.proposed().into_iter().chain([&self.committed]).find_map(|members| members.server(sid));
         own.or_else(|| self.reported.get(&sid))
     }
 
@@ -207,86 +192,107 @@ impl Membership {
 
     /// Everything up to this txn is committed. Returns true if that activates new members.
     pub fn commit(&mut self, upto: Zxid) -> bool {
-        match self.proposed() {
-            Some(proposed) if proposed.zxid() <= upto => {
-                let members = proposed.clone();
-                self.in_database.clear();
-                self.adopt(members)
-            }
-            Some(_) | None => false,
-        }
+        let Some(members) = self.proposed.take_if(|proposed| proposed.zxid() <= upto) else { return false };
+        self.earlier.clear();
+        self.activate(members);
+        true
     }
 
-    /// These members are committed. Returns true if this server did not know.
+    /// Another server says that these members are committed. Returns true if this server did not know.
     pub fn adopt(&mut self, members: Ensemble) -> bool {
-        let is_older_than_database = self.in_database.first().is_some_and(|known| members.version() < known.version());
-        if members.version() <= self.committed.version() || is_older_than_database {
+        if !self.is_superseded_by(&members) {
             return false;
         }
-        // What the log has after these members is their successor, not a sign of other files.
-        let in_log = std::mem::take(&mut self.in_database).pop();
-        let proposed = self.proposed().cloned().into_iter().chain(in_log).max_by_key(Ensemble::version);
-        self.committed = members.without_wildcards(self.newest());
-        self.reported.clear();
-        self.rewrite(proposed);
+        self.earlier.retain(|earlier| earlier.version() > members.version());
+        self.activate(members);
         true
+    }
+
+    /// Whether these committed members are news.
+    #[must_use]
+    pub fn is_superseded_by(&self, members: &Ensemble) -> bool {
+        let version = members.version();
+        // Apache and earlier releases tell the version in the name of a file that an operator has edited.
+        let is_edited = self.earlier.iter().any(|known| known.version() == version && !known.same_quorums(members));
+        version > self.committed.version() && version >= self.version_min && !is_edited
+    }
+
+    /// At the start: these members are committed, whatever the files say. Returns true if that changes something.
+    pub fn replace(&mut self, members: Ensemble) -> bool {
+        let is_news = members != self.committed;
+        self.activate(members);
+        is_news
+    }
+
+    fn activate(&mut self, members: Ensemble) {
+        self.committed = members.without_wildcards(self.newest());
+        self.version_min = 0;
+        self.reported.clear();
+        let proposed = self.proposed.take();
+        self.rewrite(proposed);
     }
 
     /// This server takes over another history. `history` are the last members in it, committed or not, and no others are
     /// proposed. Returns true if that changes something.
     pub fn rewrite(&mut self, history: Option<Ensemble>) -> bool {
-        assert!(self.previous().is_empty(), "a reconfiguration during a change of the static configuration: {self:?}");
-        let proposed = history.filter(|members| members.version() > self.committed.version());
-        self.change(proposed.map_or(Transition::None, |next| Transition::To(next.without_wildcards(&self.committed))))
+        let newer = history.filter(|members| members.version() > self.committed.version());
+        let proposed = newer.map(|next| next.without_wildcards(&self.committed));
+        let is_news = std::mem::replace(&mut self.proposed, proposed) != self.proposed;
+        let reported = std::mem::take(&mut self.reported).into_iter();
+        self.reported = reported.filter(|(sid, _)| !self.has_address_of_candidate(*sid)).collect();
+        is_news
     }
 
-    /// At the start, the files may be older or newer than the log, and the log is right. `last` is the last txn in the log, and
-    /// `history` are the last members in it. Returns true if that changes something.
-    pub fn recover(&mut self, last: Zxid, history: Option<Ensemble>) -> bool {
-        // A proposal that is not in the log was never acknowledged, and can be dropped. A configuration that begins with an
-        // epoch (counter 0) is in no log.
-        let in_file = self.proposed().filter(|proposed| proposed.zxid().counter() == 0 || proposed.zxid() <= last);
-        self.rewrite(history.into_iter().chain(in_file.cloned()).max_by_key(Ensemble::version))
-    }
-
-    /// The files lack these members in the database, so an operator has edited them. They apply as a new
-    /// ensemble's first members do: without a version, until a leader gives them one or another server tells newer members.
-    pub fn keep_files_over(&mut self, in_database: Vec<Ensemble>) -> bool {
-        let newest = in_database.iter().map(Ensemble::version).max().unwrap_or(0);
-        let proposed = self.proposed().filter(|proposed| proposed.version() > newest).cloned();
-        self.committed.set_version(0);
-        self.in_database = in_database;
-        self.rewrite(proposed);
-        true
-    }
-
-    /// This server's members have no version yet, and it has got a database with these. Returns true if they are news.
-    pub fn require_of_database(&mut self, members: Ensemble) -> bool {
-        let is_news = self.in_database.last().is_none_or(|known| known.version() < members.version());
+    /// At the start: the entries in the files are those that the database has under this version. Returns true if the files lack it.
+    pub fn confirm(&mut self, version: i64) -> bool {
+        let is_news = version > self.committed.version();
         if is_news {
-            self.in_database.push(members);
+            self.committed.set_version(version);
+            let proposed = self.proposed.take();
+            self.rewrite(proposed);
         }
         is_news
     }
 
-    /// Without `reconfigEnabled`: the last leader required quorums of these configurations, so this server does too. Returns
+    /// At the start: the files differ from these members in the database. They apply as a new ensemble's first members do: without
+    /// a version, until a leader gives them one or a server in them tells newer members. Returns true if that changes something.
+    pub fn keep_files_over(&mut self, in_database: Vec<Ensemble>) -> bool {
+        self.version_min = in_database.iter().map(Ensemble::version).fold(self.committed.version(), i64::max);
+        self.committed.set_version(0);
+        self.earlier = in_database;
+        self.version_min > 0 || !self.earlier.is_empty()
+    }
+
+    /// With `reconfigEnabled`: a leader requires quorums of these configurations, so this server does too, beside its own. Returns
     /// true if that changes something.
-    pub fn require(&mut self, of_leader: &[Ensemble]) -> bool {
-        let mut previous: Vec<Ensemble> = Vec::new();
-        for members in of_leader {
-            if !previous.iter().chain([&self.committed]).any(|known| known.same_quorums(members)) {
-                previous.push(members.clone());
+    pub fn require_too(&mut self, of_leader: &[Ensemble]) -> bool {
+        let before = self.earlier.clone();
+        for members in of_leader.iter().filter(|members| !members.same_quorums(&self.committed)) {
+            if !self.earlier.iter().any(|known| known.same_quorums(members) && known.version() >= members.version()) {
+                self.earlier.retain(|known| !known.same_quorums(members));
+                self.earlier.push(members.clone());
             }
         }
-        self.change(if previous.is_empty() { Transition::None } else { Transition::From(previous) })
+        self.earlier != before
+    }
+
+    /// The last leader required quorums of these configurations, so this server does too, and of no other earlier ones. Returns true
+    /// if that changes something.
+    pub fn require(&mut self, of_leader: &[Ensemble]) -> bool {
+        let mut earlier: Vec<Ensemble> = Vec::new();
+        for members in of_leader {
+            if !earlier.iter().chain([&self.committed]).any(|known| known.same_quorums(members)) {
+                earlier.push(members.clone());
+            }
+        }
+        std::mem::replace(&mut self.earlier, earlier) != self.earlier
     }
 
     /// Another member has this configuration. Returns true if it names a possible leader that this server did not know.
     pub fn learn(&mut self, members: &Ensemble) -> bool {
-        let is_known = |sid: Sid| self.has_address_of_candidate(sid) || self.reported.contains_key(&sid);
-        let unknown: Vec<_> = members.servers().filter(|(sid, _)| members.may_lead(*sid) && !is_known(*sid)).collect();
+        let unknown: Vec<_> =
+            members.servers().filter(|(sid, _)| members.may_lead(*sid) && !self.is_electable(*sid)).collect();
         self.reported.extend(unknown.iter().map(|(sid, server)| (*sid, (*server).clone())));
-        self.check();
         !unknown.is_empty()
     }
 
@@ -298,35 +304,14 @@ impl Membership {
         self.rewrite(self.proposed().cloned()) || is_news
     }
 
-    /// This server has a leader, so it no longer needs other members' configurations. Returns true if it knew some.
-    pub fn forget_reported(&mut self) -> bool {
-        !std::mem::take(&mut self.reported).is_empty()
-    }
-
-    fn change(&mut self, transition: Transition) -> bool {
-        let is_news = self.transition != transition;
-        self.transition = transition;
-        self.reported = std::mem::take(&mut self.reported)
-            .into_iter()
-            .filter(|(sid, _)| !self.has_address_of_candidate(*sid))
-            .collect();
-        self.check();
-        is_news
-    }
-
-    fn check(&self) {
-        let is_valid = match &self.transition {
-            Transition::None => true,
-            Transition::To(proposed) => proposed.version() > self.committed.version(),
-            Transition::From(previous) => {
-                !previous.is_empty() && !previous.iter().any(|members| members.same_quorums(&self.committed))
-            }
-        };
-        assert!(is_valid, "a transition that changes nothing: {self:?}");
-        assert!(
-            !self.reported.keys().any(|sid| self.has_address_of_candidate(*sid)),
-            "a member is known twice: {self:?}"
-        );
+    /// This server has an established leader, so it no longer needs what others have reported. It keeps the addresses in the
+    /// leader's static configuration, if that is given. Returns true if that changes something.
+    pub fn keep_addresses_of(&mut self, of_leader: Option<&Ensemble>) -> bool {
+        let before = std::mem::take(&mut self.reported);
+        if let Some(members) = of_leader {
+            self.learn(&members.clone().without_wildcards(&Ensemble::new(0, before.values().cloned())));
+        }
+        self.reported != before
     }
 }
 
@@ -376,9 +361,9 @@ mod tests {
         assert!(!membership.learn(&members(0, &[1, 2, 3, 4, 5])), "that is known by now");
         assert!(membership.is_electable(Sid(4)) && membership.is_electable(Sid(5)) && !membership.is_voter(Sid(4)));
         assert!(is_quorum(&membership, &[1, 2]) && !is_quorum(&membership, &[3, 4, 5]));
-        assert!(membership.require(&[members(0, &[1, 2, 4])]));
-        assert_eq!(membership.reported().map(|(sid, _)| sid).collect::<Vec<_>>(), [Sid(5)], "server 4 is a voter now");
-        assert_eq!((membership.forget_reported(), membership.forget_reported()), (true, false));
+        assert!(membership.keep_addresses_of(Some(&members(0, &[1, 2, 4]))));
+        assert_eq!(membership.reported().map(|(sid, _)| sid).collect::<Vec<_>>(), [Sid(4)]);
+        assert_eq!((membership.keep_addresses_of(None), membership.keep_addresses_of(None)), (true, false));
     }
 
     #[test]
@@ -395,19 +380,26 @@ mod tests {
         let mut membership = Membership::settled(members(0, &[1, 4, 5]));
         assert!(!membership.require(&[members(0, &[1, 4, 5])]), "nothing has changed");
         assert!(membership.require(&[members(0, &[1, 2, 3]), members(0, &[1, 4, 5]), members(0, &[1, 2, 3])]));
-        assert_eq!(membership.previous(), [members(0, &[1, 2, 3])]);
+        assert_eq!(membership.earlier(), [members(0, &[1, 2, 3])]);
+        assert!(membership.server(Sid(2)).is_none() && !membership.is_electable(Sid(2)), "it counts by its ID alone");
         assert!(!is_quorum(&membership, &[1, 4, 5]) && !is_quorum(&membership, &[1, 2, 3]));
         assert!(is_quorum(&membership, &[1, 2, 4]) && is_quorum(&membership, &[2, 3, 4, 5]));
     }
 
     #[test]
-    fn after_a_restart_the_log_tells_which_members_are_proposed() {
-        let mut behind = Membership::settled(members(5, &[1, 2, 3]));
-        assert!(behind.recover(Zxid(10), Some(members(9, &[3, 4, 5]))), "the file was lost");
-        assert_eq!(behind, pending());
-        assert!(!behind.recover(Zxid(10), Some(members(9, &[3, 4, 5]))));
-        assert!(behind.recover(Zxid(8), Some(members(5, &[1, 2, 3]))), "the file was first");
-        assert_eq!(behind.pending(), None);
+    fn edited_files_give_way_only_to_members_that_are_as_new_as_the_database() {
+        let mut edited = Membership::settled(members(5, &[1, 2, 3, 4, 5]));
+        assert!(edited.keep_files_over(vec![members(5, &[1, 2, 3])]));
+        assert_eq!((edited.committed().version(), edited.newest_version()), (0, 5));
+        assert!(!is_quorum(&edited, &[1, 4, 5]));
+        assert!(!edited.adopt(members(4, &[1, 2, 3])));
+        assert!(!edited.adopt(members(5, &[1, 2, 3, 4, 5])), "another server's edit");
+        assert!(edited.adopt(members(5, &[1, 2, 3])));
+        assert_eq!(edited, Membership::settled(members(5, &[1, 2, 3])));
+    }
+
+    #[test]
+    fn another_history_replaces_the_proposed_members() {
         let mut cut = pending();
         assert!(cut.rewrite(Some(members(5, &[1, 2, 3]))) && cut.pending().is_none());
         assert!(cut.rewrite(Some(members(9, &[3, 4, 5]))) && cut == pending());

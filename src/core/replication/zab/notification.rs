@@ -118,8 +118,8 @@ pub struct Notification {
     pub version: i32,
     /// The text of the sender's active configuration.
     pub config: Option<Bytes>,
-    /// The text of the configuration that is proposed to replace it. Without `reconfigEnabled`: the previous configuration, if
-    /// the vote names a voter that only that one has. Only zkd sends this, after everything that Apache servers read.
+    /// The text of the configuration that is proposed to replace it. Otherwise the entry of the server that the vote names, if
+    /// the active configuration lacks that voter. Only zkd sends this, after everything that Apache servers read.
     pub second_config: Option<Bytes>,
     /// What the sender can do. A mark at the end shows 0.3.0 or later; earlier releases look like Apache.
     pub features: PeerFeatures,

@@ -380,6 +380,7 @@ impl Packet {
                         if features.tracks_unleased() {
                             data.extend_from_slice(UNLEASED_MARK);
                         }
+                        epochs.encode_before_forks(&mut data);
                     }
                 }
                 put(out, LEADER_INFO, *zxid, Some(&data));
@@ -552,7 +553,8 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (SNAP, _) => Packet::Snap(zxid),
         (LEADER_INFO, _) => {
             let (rest, _protocol) = int(data)?;
-            let (rest, epochs) = EpochHistory::decode(rest).map_or((rest, None), |(rest, epochs)| (rest, Some(epochs)));
+            let (rest, mut epochs) =
+                EpochHistory::decode(rest).map_or((rest, None), |(rest, epochs)| (rest, Some(epochs)));
             let rest = rest.strip_prefix(CLICKHOUSE_MARK).filter(|_| epochs.is_some());
             let (marks, configurations) = rest.and_then(configurations).unwrap_or_default();
             let features = match rest {
@@ -561,6 +563,10 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
                 Some(_) if marks.starts_with(HEARTBEAT_MARK) => PeerFeatures::V0_2,
                 Some(_) => PeerFeatures::V0_1Second,
             };
+            let rest = marks.strip_prefix(HEARTBEAT_MARK).unwrap_or(marks);
+            if let Some(epochs) = &mut epochs {
+                epochs.decode_before_forks(rest.strip_prefix(UNLEASED_MARK).unwrap_or(rest));
+            }
             Packet::LeaderInfo { zxid, features, epochs, configurations }
         }
         (REFUSE, _) => Packet::Refuse(zxid),

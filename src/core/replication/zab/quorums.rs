@@ -48,6 +48,6 @@ impl<'a> Quorums<'a> {
         let committed = self.membership.committed();
         let is_allowed = matches!(self.oracle, Oracle::Allows(sid) if is_in(sid));
         let suffices = |members: &Ensemble| members.is_quorum(is_in) || is_allowed && members.same_quorums(committed);
-        suffices(committed) && self.proposed.is_none_or(suffices) && self.membership.earlier().all(suffices)
+        suffices(committed) && self.proposed.is_none_or(suffices) && self.membership.earlier().iter().all(suffices)
     }
 }

@@ -198,8 +198,8 @@ fn warn_of_member_data(epochs: Epochs, last: Zxid, record: Option<&EnsembleRecor
         tracing::warn!(
             target: LOG_TARGET,
             epoch = epochs.current,
-            "this standalone server has the data of a member of an ensemble. After its first write its history diverges, \
-             and it cannot rejoin that ensemble. If it should be a member, stop it and add the server.N entries"
+            "this standalone server has the data of a member of an ensemble. If both it and that ensemble accept \
+             writes, their histories diverge. If it should be a member, stop it and add the server.N entries"
         );
     }
 }

@@ -188,7 +188,11 @@ impl Core {
         let leader = epochs.unwrap_or(&no_epochs);
         let committed = self.provenance.known_committed;
         let last = self.last_in_files();
-        let lacks_committed_txn = committed > Zxid::ZERO && leader.lacks(committed, own);
+        // Apache keeps no marks, so it may have got a standalone server's txns from the leader of its last epoch. D3 decides that.
+        let may_have_fork =
+            !own.has_epoch(committed.epoch()) && last.epoch() > committed.epoch() && leader.has_epoch(last.epoch());
+        let is_missing = if may_have_fork { leader.went_on_without(committed) } else { leader.lacks(committed, own) };
+        let lacks_committed_txn = committed > Zxid::ZERO && is_missing;
         let has_other_last_txn = last.counter() != 0 && leader.differs_at(last, own);
         lacks_committed_txn || has_other_last_txn
     }

@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{Core, OracleAnswer};
-use crate::config::ServerSpec;
-use crate::database::storage::epochs::is_epoch_of_restore;
+use crate::config::{ServerAddress, ServerSpec};
 use crate::events::Event;
+use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
 use crate::replication::peer::role_status::Mode;
-use crate::replication::peer::{Output, can_be_repaired};
 use crate::replication::zab::{
     Ensemble, EnsembleRecord, EpochHistory, HistoryState, Membership, Notification, PeerFeatures, Quorums,
     reconfiguration,
@@ -19,9 +18,6 @@ use crate::replication::zab::{
 use crate::time::Now;
 use crate::wire::ids::{Sid, Zxid};
 use crate::wire::path::CONFIG;
-
-const UNSTORED_EPOCH: &str = "this server is a voter in its database and an observer with syncEnabled=false in its \
-    configuration, so it does not vote until a leader has sent it the database; see `zkd recover` if there is no quorum";
 
 /// Who belongs to the ensemble, and whose votes are needed.
 #[derive(Debug, Default)]
@@ -34,6 +30,12 @@ pub(crate) struct Members {
     pub(crate) mismatch: Option<&'static str>,
     /// For each other server, the voters of the static configuration in its last notification.
     voters_of: BTreeMap<Sid, BTreeSet<Sid>>,
+    /// With `reconfigEnabled`: for each other server, the version of the members in its last notification.
+    versions: BTreeMap<Sid, i64>,
+    /// The servers whose election connections have an address in their entries.
+    at_configured_address: BTreeSet<Sid>,
+    /// Newer members that this server has not taken, because its edited files do not name the server that told them.
+    pub(super) unheeded: Option<Ensemble>,
     /// The configuration in the last notification. Most notifications repeat it, so it is parsed only once.
     last_heard: HeardConfig,
     /// For each other server, the size of the tree that it can hold, bytes.
@@ -61,6 +63,15 @@ impl Members {
             self.last_heard = HeardConfig { text: heard.config.clone(), parsed: heard.members() };
         }
         self.last_heard.parsed.clone()
+    }
+
+    /// Notes whether the present election connection of a server has an address in its entry.
+    pub(crate) fn set_at_configured_address(&mut self, server: Sid, is_there: bool) {
+        if is_there {
+            self.at_configured_address.insert(server);
+        } else {
+            self.at_configured_address.remove(&server);
+        }
     }
 
     /// Whether `candidate` is not a voter in the static configuration of `server`, as far as this server has heard.
@@ -104,7 +115,7 @@ impl Core {
     }
 
     /// The members in the tree: those of the last reconfiguration in the log, committed or not.
-    fn members_in_tree(&self) -> Option<Ensemble> {
+    pub(super) fn members_in_tree(&self) -> Option<Ensemble> {
         let database = self.database.read();
         let znode = database.tree().find(CONFIG)?;
         let text = std::str::from_utf8(znode.data()?).ok()?;
@@ -112,148 +123,14 @@ impl Core {
         Ensemble::parse(text).ok().filter(|members| members.version() == znode.stored_stat().mzxid)
     }
 
-    /// The newest members that the database shows to be committed, if `newest` are those in the tree. A configuration that begins
-    /// an epoch gets into the tree only when it is committed, and a reconfiguration is proposed only when the one before is.
-    fn committed_members(&self, newest: &Ensemble) -> Option<Ensemble> {
-        if newest.zxid().counter() == 0 || newest.zxid() <= self.provenance.known_committed {
-            return Some(newest.clone());
-        }
-        self.log.history.back_from(Zxid(newest.version() - 1)).find_map(|(_, txn)| reconfiguration(txn).ok().flatten())
-    }
-
-    /// Finds out the members at the start of the server (docs/membership.md). The files decide who is contacted. From the database
-    /// come only the quorums that have the acknowledged writes, and what this server was about to save when it ended.
-    pub(crate) fn recover_members(&mut self, now: Now) {
-        if self.reconfigures() {
-            self.compare_files_with_database();
-        } else {
-            self.require_recorded_quorums();
-        }
-        if let Some(reason) = self.why_members_are_in_doubt() {
-            warn!("the configuration does not fit the database: {reason}");
-        } else if let Some(in_database) = self.other_members_in_database() {
-            warn!(
-                in_database = one_line(in_database),
-                "the server.N entries differ from the members in the database; the entries apply unless one of their servers \
-                 tells newer members, and a majority of both is required until a leader is established"
-            );
-        }
-        self.publish_members(now);
-    }
-
-    /// With `reconfigEnabled`: decides at the start whether the configuration files or the database have the members that apply.
-    fn compare_files_with_database(&mut self) {
-        let last = self.log.last;
-        let in_tree = self.members_in_tree();
-        let committed_in_tree = in_tree.as_ref().and_then(|newest| self.committed_members(newest));
-        // Members that begin an epoch are in no log. Of two with one version, the record has those that were last in effect.
-        let committed = committed_in_tree.into_iter().chain(self.recorded_members()).max_by_key(Ensemble::version);
-        let newest = in_tree.into_iter().chain(committed.clone()).max_by_key(Ensemble::version);
-        if let Some(committed) = &committed {
-            let saved_as_proposed = self.membership().proposed().filter(|next| next.version() == committed.version());
-            // `zkd recover` writes a database that begins with the members that the operator has chosen.
-            let is_recovered = committed.zxid() == last && last.counter() == 0 && is_epoch_of_restore(last.epoch());
-            if let Some(saved) = saved_as_proposed.cloned() {
-                self.recover_committed(saved);
-            } else if is_recovered {
-                self.recover_committed(committed.clone());
-            }
-        }
-        // A server saves a proposal before it logs anything else. So files that it has written lack at most the last one.
-        let version = self.members().version();
-        let lacks_committed = committed.as_ref().is_some_and(|committed| committed.version() > version);
-        let has_edited_voters =
-            committed.as_ref().is_some_and(|known| known.version() == version && !known.same_quorums(self.members()));
-        let lacks_version = version == 0 && newest.is_some();
-        let are_operators_files = lacks_committed || has_edited_voters || lacks_version;
-        if are_operators_files {
-            let mut in_database: Vec<_> = committed.into_iter().chain(newest).collect();
-            in_database.dedup();
-            self.reconfigure(|membership| membership.keep_files_over(in_database));
-        } else if !self.depends_on_saved_proposal() {
-            self.reconfigure(|membership| membership.recover(last, newest));
-        }
-    }
-
-    /// A server without its log cannot tell whether it has acknowledged the proposal in its files. If the active members have no
-    /// quorum without this server, only the proposed ones can have a leader for it.
-    fn depends_on_saved_proposal(&self) -> bool {
-        let has_lost_log = self.log.last == Zxid(-1);
-        let has_oracle = self.quorum().oracle.is_some();
-        has_lost_log && !can_be_repaired(self.me(), self.members(), has_oracle)
-    }
-
-    /// With `reconfigEnabled`: the last members that this server has known to be committed.
-    fn recorded_members(&self) -> Option<Ensemble> {
-        self.provenance.record.configurations.last().filter(|members| members.version() > 0).cloned()
-    }
-
-    fn other_members_in_database(&self) -> Option<&Ensemble> {
-        if !self.reconfigures() {
-            return None;
-        }
-        self.membership().earlier().last().filter(|members| !members.same_members(self.members()))
-    }
-
-    /// If the files and the database can mean two things, explains both, with a command for each.
-    pub(crate) fn why_members_are_in_doubt(&self) -> Option<String> {
-        let membership = self.members.membership.as_ref()?;
-        if membership.can_reach_earlier_quorums() {
-            return None;
-        }
-        let in_database = membership.earlier().last()?;
-        let file = match &self.config.settings.file {
-            Some(file) => quoted(&file.to_string_lossy()),
-            None => "zoo.cfg".to_owned(),
-        };
-        let mut recover = format!("zkd recover --config {file}");
-        for (sid, server) in self.members().servers() {
-            recover += " --member ";
-            recover += &quoted(&format!("{}={server}", sid.0));
-        }
-        // Sed appends before it deletes, because a deletion ends its work on a line.
-        let mut edit = "sed -i.old -E".to_owned();
-        for line in in_database.text().lines().filter(|line| !line.starts_with("version=")) {
-            edit += " -e ";
-            edit += &quoted(&format!("$a {line}"));
-        }
-        edit += " -e '/^ *(server[.]|group[.]|weight[.]|dynamicConfigFile)/d' ";
-        edit += &file;
-        Some(format!(
-            "the server.N entries leave out a majority of the voters that these data come from, which may have newer writes, so \
-             this server elects no leader. If the entries are right, as for a copy, stop the servers and run `{recover}`. If they \
-             are outdated, run `{edit}` and restart"
-        ))
-    }
-
-    fn recover_committed(&mut self, members: Ensemble) {
-        self.change_members(|membership| membership.adopt(members));
-        // The tree is on disk. But if this server has been an observer without a log, it has joined epochs without their txns.
-        if std::mem::take(&mut self.snapshots.has_unlogged) && self.epochs.current > self.log.last.epoch() {
-            self.abstain(UNSTORED_EPOCH);
-        }
-    }
-
-    /// Keeps this server from voting until a leader has sent it the database.
-    fn abstain(&mut self, reason: &'static str) {
-        self.provenance.state = HistoryState::Lost;
-        self.members.mismatch = Some(reason);
-    }
-
     /// Another database has replaced this server's, or its log was truncated.
     pub(crate) fn reload_members(&mut self, now: Now) {
         let unapplied =
             self.log.in_flight.txns().filter_map(|(_, txn)| reconfiguration(txn).ok().flatten()).next_back();
-        let newest = unapplied.or_else(|| self.members_in_tree());
-        if self.members.membership.as_ref().is_some_and(|known| known.committed().version() == 0) {
-            // The database may be a copy, with the addresses of its original.
-            if let Some(newest) = newest {
-                self.reconfigure(|membership| membership.require_of_database(newest));
-            }
-            self.rewrite_members(None);
-        } else {
-            self.rewrite_members(newest);
-        }
+        // Unless the files are this server's own, the database may be a copy, with the addresses of its original.
+        let has_version = self.members.membership.as_ref().is_some_and(|known| known.committed().version() > 0);
+        let newest = if has_version { unapplied.or_else(|| self.members_in_tree()) } else { None };
+        self.rewrite_members(newest);
         self.publish_members(now);
     }
 
@@ -281,52 +158,121 @@ impl Core {
         self.reconfigure(|membership| membership.commit(upto));
     }
 
-    /// Other servers say that these members are active. Returns true if this server did not know (election.md 6).
-    pub(crate) fn adopt_members(&mut self, now: Now, members: Ensemble) -> bool {
-        let is_news = self.reconfigure(|membership| membership.adopt(members));
-        if is_news {
-            self.publish_members(now);
+    /// Whether the server that has sent `members` as its own is the one that this server lists under that ID. Any host of another
+    /// ensemble can have the same ID.
+    fn is_named(&self, from: Sid, members: &Ensemble) -> bool {
+        let Some(listed) = self.membership().server(from) else { return false };
+        let is_at_listed_host = self.members.at_configured_address.contains(&from);
+        let Some(own) = members.server(from) else { return is_at_listed_host };
+        // Its own entry may have a wildcard, or another name of the same host.
+        let is_listed = |own: &ServerAddress| {
+            let mut with_port = listed.addresses.iter().filter(|listed| listed.election_port == own.election_port);
+            with_port.any(|listed| is_at_listed_host || listed.host == own.host)
+        };
+        own.addresses.iter().any(is_listed)
+    }
+
+    /// Whether this server takes members from one that it does not list. As with Apache, it may have been away while all others
+    /// were replaced, or have been reinstalled. But edited files may be meant to part it from exactly that server.
+    fn believes_callers(&self) -> bool {
+        let is_empty = self.log.last <= Zxid::ZERO && self.membership().earlier().is_empty();
+        let recorded = self.provenance.record.configurations.last();
+        let has_own_entries =
+            recorded.is_some_and(|members| members.version() > 0 && members.same_entries(self.members()));
+        self.reconfigures() && (self.members().version() > 0 || has_own_entries || is_empty)
+    }
+
+    /// Whether this server takes addresses from the one that has sent `members` as its own.
+    fn believes(&self, from: Sid, members: &Ensemble) -> bool {
+        self.is_named(from, members) || self.believes_callers()
+    }
+
+    /// Another server says that these members are active. Returns true if this server takes them (election.md 6).
+    pub(crate) fn adopt_members(&mut self, now: Now, from: Sid, members: &Ensemble) -> bool {
+        if !self.reconfigures() || !self.membership().is_superseded_by(members) {
+            return false;
         }
-        is_news
+        if !self.believes(from, members) {
+            self.members.unheeded = Some(members.clone());
+            return false;
+        }
+        self.members.unheeded = None;
+        self.reconfigure(|membership| membership.adopt(members.clone()));
+        self.publish_members(now);
+        true
     }
 
     /// Notes the active configuration of another server: its hosts, or its static voters for the choice of a successor.
     pub(crate) fn note_config(&mut self, from: Sid, members: &Ensemble) {
         if !self.reconfigures() {
             self.members.voters_of.insert(from, members.voters().collect());
-        }
-        self.reconfigure(|membership| membership.learn_hosts(members));
-    }
-
-    /// Notes the possible leaders in the configurations of a notification, if it is from a server that this one knows. With
-    /// `reconfigEnabled` only a newer configuration tells something.
-    pub(crate) fn learn_candidates(&mut self, from: Sid, members: &Ensemble) {
-        let is_outdated = self.reconfigures() && members.version() <= self.members().version();
-        let is_known = self.membership().is_voter(from) || self.membership().is_electable(from);
-        if is_outdated || !is_known {
             return;
         }
-        if self.change_members(|membership| membership.learn(members)) {
-            info!(
-                from = from.0,
-                members = one_line(members),
-                "another server's configuration lists voters that are not in this server's configuration"
-            );
+        self.members.versions.insert(from, members.version());
+        // Behind NAT, servers with wildcards can recognise each other only after they have learned their hosts.
+        let has_wildcard = members.server(from).is_some_and(ServerSpec::has_wildcard);
+        if has_wildcard || self.is_named(from, members) {
+            self.reconfigure(|membership| membership.learn_hosts(members));
         }
     }
 
-    /// This server serves, so it no longer needs the configurations of others.
-    pub(crate) fn forget_reported(&mut self) {
-        self.change_members(Membership::forget_reported);
+    /// A leader admits no learner whose members are newer than its own, and does not say why. Says it, if that is the case.
+    pub(crate) fn why_leader_is_too_old(&self, leader: Sid) -> Option<String> {
+        let of_leader = *self.members.versions.get(&leader)?;
+        let own = self.members().version();
+        if of_leader == 0 || of_leader >= own {
+            return None;
+        }
+        Some(format!(
+            "the leader's configuration {of_leader:x} is older than this server's {own:x}; if the other members were emptied or \
+             rolled back, resynchronise this server"
+        ))
+    }
+
+    /// Notes the possible leaders in the configurations of a notification, if it is from a voter that this server lists. With
+    /// `reconfigEnabled` only a newer configuration tells something.
+    pub(crate) fn learn_candidates(&mut self, from: Sid, active: &Ensemble, second: Option<&Ensemble>) {
+        let is_voter = self.membership().is_voter(from) || self.membership().is_electable(from);
+        if !is_voter || !self.believes(from, active) {
+            return;
+        }
+        for members in std::iter::once(active).chain(second) {
+            let is_outdated = self.reconfigures() && members.version() <= self.members().version();
+            if !is_outdated && self.change_members(|membership| membership.learn(members)) {
+                info!(
+                    from = from.0,
+                    members = one_line(members),
+                    "another server's configuration lists voters that are not in this server's configuration"
+                );
+            }
+        }
+    }
+
+    /// With `reconfigEnabled`: this server is about to store the history of a leader that requires these configurations. Usually
+    /// that history tells them. It does not while the leader names its first members, and edited files outrank it.
+    pub(crate) fn require_of_leader(&mut self, configurations: &[Ensemble]) {
+        let names_first_members = configurations.iter().skip(1).any(|members| members.zxid().counter() == 0)
+            || configurations.first().is_some_and(|active| active.version() == 0);
+        if names_first_members || self.members().version() == 0 {
+            self.reconfigure(|membership| membership.require_too(configurations));
+        }
+    }
+
+    /// An epoch is established, so only the members of its leader count from now on. `of_leader` is the static configuration of
+    /// another server that leads.
+    pub(crate) fn end_change_of_members(&mut self, of_leader: Option<&Ensemble>) {
+        self.members.unheeded = None;
+        self.change_members(|membership| membership.keep_addresses_of(of_leader));
+        self.reconfigure(|membership| membership.require(&[]));
     }
 
     /// Like [`Self::change_members`], but only with `reconfigEnabled`.
-    fn reconfigure(&mut self, change: impl FnOnce(&mut Membership) -> bool) -> bool {
+    pub(super) fn reconfigure(&mut self, change: impl FnOnce(&mut Membership) -> bool) -> bool {
         self.reconfigures() && self.change_members(change)
     }
 
     /// Every change of the membership goes through here. `change` returns whether it has changed something, and so does this.
-    fn change_members(&mut self, change: impl FnOnce(&mut Membership) -> bool) -> bool {
+    pub(super) fn change_members(&mut self, change: impl FnOnce(&mut Membership) -> bool) -> bool {
         let kept_log = self.keeps_log();
         let Some(membership) = &mut self.members.membership else { return false };
         let version = membership.committed().version();
@@ -354,17 +300,22 @@ impl Core {
     }
 
     /// Puts the active members into `/zookeeper/config`, where clients find them. A reconfiguration in the log does that
-    /// itself. But the first configuration of an ensemble, and members that other servers have told, are in no log.
+    /// itself. But the first configuration of an ensemble, and members that other servers have told, are in no log. And the data
+    /// may be a copy, with the members of its original.
     pub(crate) fn publish_members(&mut self, now: Now) {
-        let Some(membership) = &self.members.membership else { return };
+        let shown = self.members_in_tree();
+        let Some(membership) = &self.members.membership else {
+            if shown.is_some() {
+                self.database.write().publish_config("", 0, now.wall);
+            }
+            return;
+        };
         let members = membership.committed();
         let version = members.version();
-        // An operator may have edited the addresses in the file of this version.
-        let is_edited =
-            self.members_in_tree().is_some_and(|shown| shown.version() == version && shown.text() != members.text());
+        let shows_others = shown.is_some_and(|shown| shown != *members && membership.pending() != Some(shown.zxid()));
         let mut database = self.database.write();
         let known = database.tree().find(CONFIG).map_or(0, |znode| znode.stored_stat().mzxid);
-        if !self.config.settings.reconfig || version == 0 || known < version || is_edited {
+        if !self.config.settings.reconfig || version == 0 || known < version || shows_others {
             database.publish_config(&members.text(), version, now.wall);
         }
     }
@@ -388,13 +339,11 @@ impl Core {
     }
 
     /// Writes what this server has to know after a restart: the epochs of its history, and without `reconfigEnabled` the
-    /// configurations of which the leader of that history requires a quorum. With that setting, the committed members are written
-    /// instead, to be compared with the files at the next start.
+    /// configurations of which the leader of that history requires a quorum. With that setting, its own are written instead, to be
+    /// compared with the files at the next start.
     pub(crate) fn write_record(&mut self, epochs: EpochHistory, mut configurations: Vec<Ensemble>) {
         if self.reconfigures() {
-            let has_version = self.members().version() > 0;
-            let committed = if has_version { Some(self.members().clone()) } else { self.recorded_members() };
-            configurations = committed.into_iter().collect();
+            configurations = self.members_to_record();
         }
         let unleased = self.provenance.unleased.as_ref().map(|list| list.keys().copied().collect());
         let dropped_epoch = self.provenance.epoch_dropped_by(&epochs);
@@ -402,21 +351,34 @@ impl Core {
         if record != self.provenance.record {
             self.provenance.record = record.clone();
             self.outbox.after_log(Output::WriteEnsembleRecord(Box::new(record)));
-            self.require_recorded_quorums();
+            if self.require_recorded_quorums() {
+                self.warn_of_joint_quorum();
+            }
         }
     }
 
-    /// If the static configuration differs from the last leader's, also requires a quorum of that one.
-    fn require_recorded_quorums(&mut self) {
+    /// With `reconfigEnabled`: the required configurations that neither the log nor the files would tell after a restart, and last
+    /// the committed one.
+    fn members_to_record(&self) -> Vec<Ensemble> {
+        let membership = self.membership();
+        let active = membership.committed();
+        let has_version = active.version() > 0;
+        let recorded = self.provenance.record.configurations.last();
+        let committed = recorded.filter(|members| !has_version && members.version() > 0).unwrap_or(active);
+        let unlogged = membership.proposed().filter(|members| !has_version || members.zxid().counter() == 0);
+        let others = membership.earlier().iter().chain(unlogged).filter(|members| *members != committed);
+        others.chain([committed]).cloned().collect()
+    }
+
+    /// If the static configuration differs from the last leader's, also requires a quorum of that one. Returns true if that changes
+    /// something.
+    pub(super) fn require_recorded_quorums(&mut self) -> bool {
         let recorded = &self.provenance.record.configurations.clone();
-        if self.reconfigures() || !self.change_members(|membership| membership.require(recorded)) {
-            return;
-        }
-        if !self.membership().can_reach_earlier_quorums() {
-            // The start has a warning of its own for that.
-            return;
-        }
-        for members in self.membership().previous() {
+        !self.reconfigures() && self.change_members(|membership| membership.require(recorded))
+    }
+
+    pub(super) fn warn_of_joint_quorum(&self) {
+        for members in self.membership().earlier() {
             warn!(
                 counted_last = one_line(members),
                 configured = one_line(self.members()),
@@ -437,11 +399,6 @@ impl Core {
     }
 }
 
-/// A word for a shell.
-fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "'\\''"))
-}
-
-fn one_line(members: &Ensemble) -> String {
+pub(super) fn one_line(members: &Ensemble) -> String {
     members.servers().map(|(sid, server)| format!("{}={server}", sid.0)).collect::<Vec<_>>().join(" ")
 }

@@ -4,6 +4,7 @@ mod cards;
 mod clients;
 mod data_limit;
 mod divergence;
+mod edited_files;
 mod failure_detector;
 mod held;
 mod log;
@@ -217,9 +218,6 @@ impl Core {
 
     /// Reports this server's role.
     pub(super) fn report_status(&mut self, role_status: RoleStatus) {
-        if role_status.epoch > 0 {
-            self.forget_reported();
-        }
         if role_status.is_writable() != self.role_status.is_writable() {
             self.restart_timeline(role_status.is_writable());
         }

@@ -126,6 +126,23 @@ impl Core {
         Ok(())
     }
 
+    /// R5, on a leader. If its tree has the digests in its own log, the followers may have mixed two histories, and this server
+    /// may have the only copy of one. Then only an operator can decide.
+    pub(crate) fn leaders_tree_is_outvoted(&mut self, now: Now, zxid: Zxid) -> Outcome {
+        let contradicts_own_log = self.is_tree_suspect() || self.database.read().digests().mismatches > 0;
+        if contradicts_own_log {
+            return self.tree_is_outvoted(now, zxid);
+        }
+        if !self.config.metrics.repair.is_outvoted.swap(true, Relaxed) {
+            error!(
+                %zxid,
+                "a quorum of followers has another tree than this leader, whose tree fits its own log. No tree is replaced. \
+                 Compare the data, and resynchronise the members that have the wrong ones"
+            );
+        }
+        Ok(())
+    }
+
     /// R4: a leader with a quorum is found, and this server is about to change its files.
     pub(crate) fn begin_repair(&mut self, now: Now) {
         let Some(RepairStage::AwaitingLeader(cause)) = self.repairs.stage else { return };

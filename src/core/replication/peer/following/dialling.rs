@@ -137,7 +137,10 @@ impl Dialling {
 
     fn give_up(&self, core: &Core, reason: &str) -> Leave {
         match self.port {
-            LearnerPort::Quorum => Leave::avoiding(self.target(), core.avoid_time(), reason),
+            LearnerPort::Quorum => {
+                let cause = core.why_leader_is_too_old(self.target());
+                Leave::avoiding(self.target(), core.avoid_time(), cause.as_deref().unwrap_or(reason))
+            }
             LearnerPort::ObserverMaster => Leave::because(reason),
         }
     }

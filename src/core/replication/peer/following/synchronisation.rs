@@ -98,6 +98,7 @@ impl Synchronisation {
             // An epoch without txns may never have been established, and then is not in this leader's history.
             None => epochs.truncate(core.log.last.epoch()),
         }
+        core.require_of_leader(&self.epoch.configurations);
         core.write_record(epochs, self.configurations(core));
     }
 
@@ -143,10 +144,12 @@ impl Synchronisation {
             core.append(zxid, txn, Origin::NoClientRecorded);
         }
         let _no_role_has_sessions = core.apply(now, committed, &[]);
-        // Apache can send a discarded txn from its log, which the digests after it show. A zkd leader is left to rule R5, because
-        // there the leader's own tree may be the wrong one.
-        let is_diff_of_apache = self.epoch.history.is_none() && !self.is_by_snapshot && core.log.last > own_last;
-        if is_diff_of_apache && core.database.read().digests().mismatches > mismatches_before {
+        // Digests show if a DIFF has continued another history, or has brought a txn that Apache had discarded. If the marks rule
+        // that out, a tree is wrong. That is left to rule R5, because it may be the leader's.
+        let own_epochs = &core.provenance.record.epochs;
+        let is_same_history = self.epoch.history.as_ref().is_some_and(|leader| leader.agrees_at(own_last, own_epochs));
+        let is_unproven_diff = !is_same_history && !self.is_by_snapshot && core.log.last > own_last;
+        if is_unproven_diff && core.database.read().digests().mismatches > mismatches_before {
             self.is_undoing = true;
             core.unload_large_tree();
             core.disk_work(Output::Truncate(own_last));
@@ -381,6 +384,7 @@ impl Learner {
         core.commit(began_with);
         core.note_leader(now, self.leader);
         // The epoch is established, so its leader's configuration alone is enough from now on.
+        core.end_change_of_members(leader_members.as_ref());
         let configurations = match leader_members {
             Some(members) => vec![members],
             None => core.provenance.record.configurations.clone(),

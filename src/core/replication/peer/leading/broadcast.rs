@@ -52,6 +52,7 @@ impl Broadcast {
     pub(super) fn begin(core: &mut Core, now: Now, epoch: NewEpoch) -> Self {
         core.note_leader(now, core.me());
         // A quorum of the previous configurations has joined this epoch, so they can elect nobody with an older history.
+        core.end_change_of_members(None);
         core.write_record(epoch.history.clone(), vec![core.members().clone()]);
         let zxid = epoch.zxid();
         core.database.read().confirm(Some(epoch.joined_at));

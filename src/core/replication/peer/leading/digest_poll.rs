@@ -121,8 +121,9 @@ impl Leader {
         let Some(&right) = digests.values().find(has_quorum) else { return Ok(()) };
         if *own != right {
             // A learner with yet another tree must not copy this one, so it is told nothing.
-            return core.tree_is_outvoted(now, *zxid);
+            return core.leaders_tree_is_outvoted(now, *zxid);
         }
+        core.config.metrics.repair.is_outvoted.store(false, Relaxed);
         for (link, _) in answers.extract_if(.., |_, digest| *digest != right) {
             core.outbox.send_to_learner(link, &Packet::Digest(DigestMessage::Outvoted(*zxid)));
         }

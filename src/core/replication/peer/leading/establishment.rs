@@ -30,7 +30,8 @@ impl Discovery {
     /// The new epoch has to be above the newest that was promised, and above the epoch of the active members: the next members have
     /// the zxid of a txn as their version, which has to be newer.
     pub(super) fn begin(core: &Core, until: Instant) -> Self {
-        let highest = core.epochs.accepted.max(core.promised).max(core.membership().newest().zxid().epoch());
+        let epoch_of_members = Zxid(core.membership().newest_version()).epoch();
+        let highest = core.epochs.accepted.max(core.promised).max(epoch_of_members);
         Self { highest, reported: [core.me()].into(), until }
     }
 }

@@ -283,7 +283,9 @@ impl LeaderSearch {
         }
         let is_settled = |sid| {
             let has_voted = |heard: &Heard| {
-                heard.vote.round == vote.round || heard.state == PeerState::Looking && !heard.is_voting()
+                // A server with newer data that has withdrawn stands again as soon as it hears of the others (E5).
+                let may_stand = heard.vote.leader == NO_SERVER && heard.vote.history() > choice.history;
+                heard.vote.round == vote.round && !may_stand || heard.state == PeerState::Looking && !heard.is_voting()
             };
             agrees(sid) || context.unreachable.contains(&sid) || heard(sid).is_some_and(has_voted)
         };

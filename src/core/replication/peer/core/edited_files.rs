@@ -1,0 +1,235 @@
+//! What a server makes of configuration files that differ from its database (docs/membership.md). The files decide who is
+//! contacted. From the database come only the quorums that have the acknowledged writes.
+
+use std::path::Path;
+
+use super::Core;
+use super::members::one_line;
+use crate::config::is_toml;
+use crate::database::storage::epochs::is_epoch_of_restore;
+use crate::replication::peer::can_be_repaired;
+use crate::replication::zab::{Ensemble, HistoryState, reconfiguration};
+use crate::time::Now;
+use crate::wire::ids::Zxid;
+
+/// Log filters name the module that had these messages.
+const LOG_TARGET: &str = "zkd::replication::peer::core::members";
+
+const UNSTORED_EPOCH: &str = "this server is a voter in its database and an observer with syncEnabled=false in its \
+    configuration, so it does not vote until a leader has sent it the database; see `zkd recover` if there is no quorum";
+
+/// A configuration in `ensembleRecord` or in the tree.
+struct Stored {
+    members: Ensemble,
+    /// False if it may only be proposed.
+    is_committed: bool,
+}
+
+impl Core {
+    /// Finds out the members at the start of the server.
+    pub(crate) fn recover_members(&mut self, now: Now) {
+        if self.reconfigures() {
+            self.compare_files_with_database();
+        } else if self.require_recorded_quorums() && self.membership().can_reach_earlier_quorums() {
+            self.warn_of_joint_quorum();
+        }
+        if let Some(reason) = self.why_members_are_in_doubt() {
+            tracing::warn!(target: LOG_TARGET, "the configuration does not fit the database: {reason}");
+        } else if let Some(in_database) = self.other_members_in_database() {
+            tracing::warn!(
+                target: LOG_TARGET,
+                in_database = one_line(in_database),
+                "the server.N entries differ from the members in the database; the entries apply unless one of their servers \
+                 tells newer members, and a majority of both is required until a leader is established"
+            );
+        }
+        self.publish_members(now);
+    }
+
+    /// With `reconfigEnabled`: decides at the start whether the files are this server's own, or an operator's.
+    fn compare_files_with_database(&mut self) {
+        if let Some(chosen) = self.members_of_recovery() {
+            return self.recover_committed(chosen);
+        }
+        let stored = self.stored_members();
+        let version = self.version_of_unedited_files(&stored);
+        let last = self.log.last;
+        let keeps_proposal = self.membership().proposed().is_some_and(|proposed| {
+            // A proposal that is not in the log was never acknowledged. One that begins an epoch is in no log.
+            let is_in_history = proposed.zxid().counter() == 0 || proposed.zxid() <= last;
+            version.is_some() && is_in_history || self.depends_on_saved_proposal()
+        });
+        if !keeps_proposal {
+            self.rewrite_members(None);
+        }
+        let Some(version) = version else {
+            let in_database = stored.into_iter().map(|stored| stored.members).collect();
+            self.reconfigure(|membership| membership.keep_files_over(in_database));
+            return;
+        };
+        self.reconfigure(|membership| membership.confirm(version));
+        let is_committed = |proposed: &&Ensemble| {
+            stored.iter().any(|known| known.is_committed && known.members.version() == proposed.version())
+        };
+        if let Some(committed) = self.membership().proposed().filter(is_committed).cloned() {
+            self.recover_committed(committed);
+        }
+    }
+
+    /// The one comparison: files are unedited if they have the entries of stored members, and every later proposal too. A server
+    /// saves those before it logs them. Returns the version of these members.
+    fn version_of_unedited_files(&self, stored: &[Stored]) -> Option<i64> {
+        let files = self.membership();
+        let active = files.committed();
+        // A server writes a version into the name of a file only when it is committed.
+        let is_active = |known: &&Stored| {
+            known.members.same_entries(active) && (known.is_committed || known.members.version() == active.version())
+        };
+        let version = stored.iter().rfind(is_active)?.members.version();
+        let is_in_files = |known: &Ensemble| {
+            let is_proposed =
+                files.proposed().is_some_and(|next| next.version() == known.version() && next.same_entries(known));
+            known.version() < version || known.version() == version && known.same_entries(active) || is_proposed
+        };
+        if stored.iter().all(|known| is_in_files(&known.members)) { Some(version) } else { None }
+    }
+
+    /// The members in `ensembleRecord`, and newer ones in the tree, oldest first.
+    fn stored_members(&self) -> Vec<Stored> {
+        let recorded = &self.provenance.record.configurations;
+        let from_record =
+            |members: &Ensemble| Stored { members: members.clone(), is_committed: recorded.last() == Some(members) };
+        let mut stored: Vec<_> = recorded.iter().map(from_record).collect();
+        let newest = self.members_in_tree();
+        let committed = newest.as_ref().and_then(|newest| self.committed_members(newest));
+        for members in committed.iter().chain(&newest) {
+            let is_newer = recorded.last().is_none_or(|recorded| recorded.version() < members.version());
+            if is_newer {
+                stored.retain(|known| known.members != *members);
+                stored.push(Stored { members: members.clone(), is_committed: committed.as_ref() == Some(members) });
+            }
+        }
+        stored.sort_by_key(|known| known.members.version());
+        stored
+    }
+
+    /// The newest members that the database shows to be committed, if `newest` are those in the tree. A configuration that begins
+    /// an epoch gets into the tree only when it is committed, and a reconfiguration is proposed only when the one before is.
+    fn committed_members(&self, newest: &Ensemble) -> Option<Ensemble> {
+        if newest.zxid().counter() == 0 || newest.zxid() <= self.provenance.known_committed {
+            return Some(newest.clone());
+        }
+        self.log.history.back_from(Zxid(newest.version() - 1)).find_map(|(_, txn)| reconfiguration(txn).ok().flatten())
+    }
+
+    /// `zkd recover` writes a database that begins with the members that the operator has chosen. They replace those in the files
+    /// at the first start.
+    fn members_of_recovery(&self) -> Option<Ensemble> {
+        let last = self.log.last;
+        let is_recovered = last.counter() == 0 && is_epoch_of_restore(last.epoch());
+        let is_first_start = self.provenance.record.configurations.is_empty();
+        if is_recovered && is_first_start {
+            self.members_in_tree().filter(|members| members.zxid() == last)
+        } else {
+            None
+        }
+    }
+
+    /// A server without its log cannot tell whether it has acknowledged the proposal in its files. If the active members have no
+    /// quorum without this server, only the proposed ones can have a leader for it.
+    fn depends_on_saved_proposal(&self) -> bool {
+        let has_lost_log = self.log.last == Zxid(-1);
+        let has_oracle = self.quorum().oracle.is_some();
+        has_lost_log && !can_be_repaired(self.me(), self.members(), has_oracle)
+    }
+
+    fn recover_committed(&mut self, members: Ensemble) {
+        self.change_members(|membership| membership.replace(members));
+        // The tree is on disk. But if this server has been an observer without a log, it has joined epochs without their txns.
+        if std::mem::take(&mut self.snapshots.has_unlogged) && self.epochs.current > self.log.last.epoch() {
+            self.provenance.state = HistoryState::Lost;
+            self.members.mismatch = Some(UNSTORED_EPOCH);
+        }
+    }
+
+    fn other_members_in_database(&self) -> Option<&Ensemble> {
+        if !self.reconfigures() {
+            return None;
+        }
+        self.membership().earlier().last().filter(|members| !members.same_entries(self.members()))
+    }
+
+    /// If the files can mean two things, explains both, with a command for each.
+    pub(crate) fn why_members_are_in_doubt(&self) -> Option<String> {
+        let membership = self.members.membership.as_ref()?;
+        let file = self.config.settings.file.as_deref().unwrap_or_else(|| Path::new("zoo.cfg")).to_string_lossy();
+        if !membership.can_reach_earlier_quorums() {
+            return Some(format!(
+                "the server.N entries leave out a majority of the voters that these data come from, which may have newer writes, so \
+                 this server elects no leader without them. If you are replacing them, keep them running until a new member leads. \
+                 If the entries are right, as for a copy, stop the servers and run `{}`. If they are outdated, {} and restart",
+                recover_command(&file, self.members()),
+                edit_advice(&file, membership.earlier().last()?)
+            ));
+        }
+        let told = self.members.unheeded.as_ref()?;
+        Some(format!(
+            "a server that the server.N entries do not name has told other members, which this server does not take. If the \
+             entries are right, start their servers, and remove this host from the other ensemble. If they are outdated, {} and \
+             restart",
+            edit_advice(&file, told)
+        ))
+    }
+}
+
+fn recover_command(file: &str, members: &Ensemble) -> String {
+    let mut command = format!("zkd recover --config {}", quoted(file));
+    for (sid, server) in members.servers() {
+        command += " --member ";
+        command += &quoted(&format!("{}={server}", sid.0));
+    }
+    command
+}
+
+/// Says how to write these members into a configuration file.
+fn edit_advice(file: &str, members: &Ensemble) -> String {
+    let text = members.text();
+    let lines = text.lines().filter(|line| !line.starts_with("version="));
+    // In TOML, the meaning of a line depends on the table that it is in, so no command can edit it line by line.
+    if is_toml(file) {
+        let lines: Vec<_> =
+            lines.filter_map(|line| line.split_once('=')).map(|(key, value)| format!("`{key} = {value:?}`")).collect();
+        return format!("replace them and dynamicConfigFile by {} at the top of {}", lines.join(", "), quoted(file));
+    }
+    // Sed appends before it deletes, because a deletion ends its work on a line.
+    let mut command = "sed -i.old -E".to_owned();
+    for line in lines {
+        command += " -e ";
+        command += &quoted(&format!("$a {line}"));
+    }
+    format!("run `{command} -e '/^ *(server[.]|group[.]|weight[.]|dynamicConfigFile)/d' {}`", quoted(file))
+}
+
+/// A word for a shell.
+fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "'\\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+
+    #[test]
+    fn the_advice_for_a_toml_file_leaves_it_valid() {
+        let members = Ensemble::parse("server.1=a:1:2;2181\nserver.2=b:1:2\ngroup.1=1:2").expect("members");
+        let advice = edit_advice("zkd.toml", &members);
+        let lines: Vec<_> = advice.split('`').skip(1).step_by(2).collect();
+        let text = format!(
+            "{}\ndataDir = \"/d\"\ninitLimit = 5\nsyncLimit = 2\n[autopurge]\npurgeInterval = 1",
+            lines.join("\n")
+        );
+        let config = Config::parse("zkd.toml", &text, &[]).expect("valid TOML");
+        assert_eq!(Ensemble::from_members(config.members), Ok(members));
+    }
+}

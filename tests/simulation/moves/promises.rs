@@ -1,0 +1,338 @@
+//! The promises of docs/membership.md, "Edited files and copied data", as invariants. None asks the servers what is right.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zkd_core::database::storage::epochs::EpochFile;
+use zkd_core::replication::peer::{Mode, Output, RoleStatus};
+use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
+use zkd_core::wire::ids::{Sid, Zxid};
+use zkd_core::wire::path::CONFIG;
+
+use super::Site;
+use super::entries::{Address, Entries};
+use super::host::{Host, HostId, Process, Volume};
+
+pub(super) type WriteNumber = u32;
+pub(super) type Writes = BTreeSet<WriteNumber>;
+type LineageId = usize;
+
+/// What a host may know: what the operator has put into its files, and what the servers named there may know in turn.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Knowledge {
+    /// One bit for each address.
+    addresses: u128,
+    /// One bit for each of [`Ledger::entries`].
+    entries: u128,
+}
+
+impl Knowledge {
+    pub(super) const fn add(&mut self, other: Self) {
+        self.addresses |= other.addresses;
+        self.entries |= other.entries;
+    }
+
+    pub(super) const fn names(self, address: Address) -> bool {
+        self.addresses >> address.0 & 1 == 1
+    }
+}
+
+/// Where the data on a volume come from.
+#[derive(Clone, Default)]
+pub(super) struct Descent {
+    /// `None` for data that owe nobody a write: none at all, or what the operator has chosen to go on with.
+    lineage: Option<LineageId>,
+    /// Changes whenever the operator replaces the data.
+    incarnation: u32,
+    /// The members that the operator has written into the data with `zkd recover`.
+    pub(super) recovered_for: Knowledge,
+    /// The acknowledged writes that the server has known to be committed.
+    kept: Writes,
+    /// Some epochs have no marks. Rule D3 then cannot always tell that a related history lacks a write.
+    pub(super) lacks_marks: bool,
+}
+
+impl Descent {
+    pub(super) const fn disown(&mut self) {
+        self.lineage = None;
+    }
+}
+
+/// One history, as long as no quorum has forgotten a part of it.
+#[derive(Clone, Default)]
+struct Lineage {
+    acknowledged: Writes,
+    /// The incarnation of the data with which each ID has last joined an epoch.
+    seats: BTreeMap<Sid, u32>,
+}
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    last_write: WriteNumber,
+    acknowledged: Writes,
+    last_incarnation: u32,
+    lineages: Vec<Lineage>,
+    /// All members that the operator has asked for.
+    entries: Vec<Entries>,
+    /// An Apache server checks no history, and tells none. So diverged ones can mix through it, and nothing holds afterwards.
+    has_apache_mixed_histories: bool,
+}
+
+impl Ledger {
+    pub(super) const fn next_write(&mut self) -> WriteNumber {
+        self.last_write += 1;
+        self.last_write
+    }
+
+    /// What a host knows from these entries.
+    pub(super) fn knowledge_of(&mut self, entries: &Entries) -> Knowledge {
+        let index = self.entries.iter().position(|known| known == entries).unwrap_or_else(|| {
+            self.entries.push(entries.clone());
+            self.entries.len() - 1
+        });
+        let addresses = entries.0.values().fold(0, |bits, entry| bits | 1 << entry.address.0);
+        Knowledge { addresses, entries: 1 << index }
+    }
+
+    fn begin_lineage(&mut self, lineage: Lineage) -> LineageId {
+        self.lineages.push(lineage);
+        self.lineages.len() - 1
+    }
+
+    /// Whether the operator has destroyed or set back the copy that this host's ID had of a history.
+    fn has_forgotten(&self, host: &Host, lineage: Option<LineageId>) -> bool {
+        let descent = &host.volume.descent;
+        let seat = lineage.and_then(|lineage| self.lineages[lineage].seats.get(&host.id));
+        seat.is_some_and(|incarnation| *incarnation != descent.incarnation || descent.lineage != lineage)
+    }
+}
+
+/// What the invariants know of a process.
+#[derive(Default)]
+pub(super) struct Watch {
+    /// As with Apache, a server whose files are its own takes newer members from any ensemble that lists it and calls it.
+    believes_callers: bool,
+    /// The server that it learns from, and the lineage of that server's data.
+    leader: Option<(HostId, Option<LineageId>)>,
+    /// Whether a server that has forgotten this one's history has connected since this one began to lead.
+    has_forgetful_learner: bool,
+    has_written_alone: bool,
+}
+
+/// The writes in a server's tree, each with its zxid.
+fn writes_in(process: &Process) -> BTreeMap<WriteNumber, Zxid> {
+    let database = process.storage.database.read();
+    let root = database.tree().find("/").expect("a tree");
+    let writes = root.child_znodes().filter_map(|(name, znode)| Some((name.parse().ok()?, znode.stored_stat().czxid)));
+    writes.map(|(number, zxid)| (number, Zxid(zxid))).collect()
+}
+
+impl Site {
+    pub(super) fn writes_at(&self, host: HostId) -> Writes {
+        self.hosts[host].process.iter().flat_map(|process| writes_in(process).into_keys()).collect()
+    }
+
+    /// The operator gives a host other data.
+    pub(super) fn install_volume(&mut self, host: HostId, mut volume: Volume) {
+        assert!(self.hosts[host].process.is_none(), "the operator changes the data of a running server");
+        self.ledger.last_incarnation += 1;
+        volume.descent.incarnation = self.ledger.last_incarnation;
+        volume.descent.kept.clear();
+        self.hosts[host].volume = volume;
+    }
+
+    pub(super) fn note_start(&mut self, id: HostId) {
+        let Host { address, process: Some(process), volume, knowledge, .. } = &mut self.hosts[id] else { return };
+        knowledge.add(volume.descent.recovered_for);
+        let record = EnsembleRecord::load(&*volume.disk).ok().and_then(Result::ok).unwrap_or_default();
+        if let Some(saved) = &process.saved_members {
+            let in_files = Entries::of(saved.committed(), *address);
+            let recorded = &record.configurations;
+            process.watch.believes_callers = recorded.is_empty() || recorded.iter().any(|known| in_files.are_in(known));
+        }
+        // After a restart, a server knows only what its files say to be committed.
+        let in_tree = writes_in(process);
+        volume.descent.kept.retain(|number| in_tree.get(number).is_some_and(|zxid| *zxid <= volume.committed));
+        self.trace(|site| {
+            let host = &site.hosts[id];
+            let last = host.process.as_ref().map(|process| process.storage.database.read().last_zxid());
+            let program = if host.runs_apache { "Apache" } else { "zkd" };
+            format!("{} starts {program} at {last:?}, committed {}", site.name(id), host.volume.committed)
+        });
+        self.risk_early_crash(id);
+    }
+
+    pub(super) fn note_heard(&mut self, host: HostId, sender: HostId) {
+        let Host { address, knowledge, .. } = self.hosts[sender];
+        // A host with another one's ID and entry passes for that one (assumption A2 of docs/replication.md).
+        let members = self.hosts[sender].process.as_ref().and_then(|process| process.membership.as_ref());
+        let claimed = members.and_then(|known| known.committed().server(self.hosts[sender].id)).and_then(Address::of);
+        let is_named = [Some(address), claimed].into_iter().flatten().any(|one| self.hosts[host].knowledge.names(one));
+        if is_named || self.process(host).watch.believes_callers {
+            self.hosts[host].knowledge.add(knowledge);
+        }
+    }
+
+    pub(super) fn note_leader(&mut self, host: HostId, leader: HostId) {
+        self.process(host).watch.leader = Some((leader, self.hosts[leader].volume.descent.lineage));
+    }
+
+    pub(super) fn note_learner(&mut self, leader: HostId, learner: HostId) {
+        let lineage = self.hosts[leader].volume.descent.lineage;
+        self.process(leader).watch.has_forgetful_learner |= self.ledger.has_forgotten(&self.hosts[learner], lineage);
+    }
+
+    pub(super) fn acknowledged(&mut self, host: HostId, number: WriteNumber) {
+        self.trace(|site| format!("{} acknowledges write {number}", site.name(host)));
+        self.counts.writes += 1;
+        self.ledger.acknowledged.insert(number);
+        if let Some(lineage) = self.hosts[host].volume.descent.lineage {
+            self.ledger.lineages[lineage].acknowledged.insert(number);
+        }
+        if let Some(group) = self.hosts[host].group {
+            self.groups[group].owed.insert(number);
+        }
+    }
+
+    /// No server contacts an ensemble that neither its files nor a server in them has named.
+    pub(super) fn check_contact(&self, host: HostId, address: Address) {
+        let is_named = self.hosts[host].knowledge.names(address);
+        assert!(is_named, "[contact] {} calls {address}, which its files do not lead to", self.name(host));
+    }
+
+    /// An edit is never undone: the files change only to members that a server in them has told.
+    pub(super) fn check_saved_members(&self, host: HostId, saved: &Ensemble) {
+        let Host { knowledge, address, .. } = self.hosts[host];
+        let new = Entries::of(saved, address);
+        let mut entries = self.ledger.entries.iter().enumerate();
+        // The addresses can come from several lists, because a server with a wildcard learns its own from another server.
+        let is_told = entries.any(|(index, told)| knowledge.entries >> index & 1 == 1 && told.roles().eq(new.roles()))
+            && new.0.values().all(|entry| knowledge.names(entry.address));
+        assert!(is_told, "[edit] {} replaces its entries by {:?}", self.name(host), saved.text());
+    }
+
+    pub(super) fn watch_output(&mut self, host: HostId, output: &Output) {
+        let process = self.process(host);
+        let is_standalone = process.membership.is_none();
+        match output {
+            Output::MembershipChanged(members) if members.committed().version() > 0 => {
+                process.watch.believes_callers |= process.saved_members.is_some();
+            }
+            Output::Listen(Some(_)) => {
+                process.watch.leader = None;
+                process.watch.has_forgetful_learner = false;
+            }
+            Output::Dial { .. } => self.note_kept(host),
+            Output::Append(_) if is_standalone => {
+                if !std::mem::replace(&mut process.watch.has_written_alone, true) {
+                    self.fork_lineage(host);
+                }
+            }
+            Output::WriteEpoch(EpochFile::Current, _) => self.join_epoch(host),
+            Output::Append(_) | Output::WriteSnapshot(_) | Output::Truncate(_) | Output::TruncateLog(_) => {
+                // Until the server has joined the epoch, its data are neither the old history nor the leader's.
+                let leaders_lineage = process.watch.leader.map(|(_, lineage)| lineage);
+                let descent = &mut self.hosts[host].volume.descent;
+                if leaders_lineage.is_some_and(|lineage| lineage != descent.lineage) {
+                    descent.disown();
+                }
+            }
+            Output::RoleStatus(status) if status.serves && !process.status.serves => self.begins_to_serve(host, status),
+            _ => {}
+        }
+    }
+
+    fn note_kept(&mut self, host: HostId) {
+        let Host { process: Some(process), volume, .. } = &mut self.hosts[host] else { return };
+        let Some(peer) = process.program.zkd() else { return };
+        let committed = writes_in(process).into_iter().filter(|(_, zxid)| *zxid <= peer.known_committed());
+        let numbers = committed.map(|(number, _)| number);
+        volume.descent.kept.extend(numbers.filter(|number| self.ledger.acknowledged.contains(number)));
+    }
+
+    /// From now on, a server owes only the writes that it has.
+    fn fork_lineage(&mut self, host: HostId) {
+        let before = self.hosts[host].volume.descent.lineage;
+        let mut lineage = before.map(|before| self.ledger.lineages[before].clone()).unwrap_or_default();
+        lineage.acknowledged = &lineage.acknowledged & &self.writes_at(host);
+        self.hosts[host].volume.descent.lineage = Some(self.ledger.begin_lineage(lineage));
+    }
+
+    fn join_epoch(&mut self, host: HostId) {
+        match self.process(host).watch.leader {
+            Some((leader, lineage)) => {
+                let involves_apache = self.hosts[host].runs_apache || self.hosts[leader].runs_apache;
+                let lacks_marks = involves_apache || self.hosts[leader].volume.descent.lacks_marks;
+                self.hosts[host].volume.descent.lineage = lineage;
+                self.hosts[host].volume.descent.lacks_marks |= lacks_marks;
+            }
+            None => self.claim_epoch(host),
+        }
+        let Host { id, volume, .. } = &self.hosts[host];
+        if let Some(lineage) = volume.descent.lineage {
+            self.ledger.lineages[lineage].seats.insert(*id, volume.descent.incarnation);
+        }
+    }
+
+    /// A leader lacks an acknowledged write only if its quorum has a server whose copy the operator has destroyed or set back.
+    fn claim_epoch(&mut self, host: HostId) {
+        let lineage = self.hosts[host].volume.descent.lineage;
+        let is_forgetful =
+            self.process(host).watch.has_forgetful_learner || self.ledger.has_forgotten(&self.hosts[host], lineage);
+        // Apache requires no quorum of the earlier voters.
+        let is_unguarded = self.plan.has_apache && !self.is_in_order;
+        let Some(lineage) = lineage.filter(|_| !is_forgetful && !is_unguarded) else { return self.fork_lineage(host) };
+        let lost = &self.ledger.lineages[lineage].acknowledged - &self.writes_at(host);
+        assert!(lost.is_empty(), "[lost write] {} leads without the writes {lost:?}", self.name(host));
+    }
+
+    fn begins_to_serve(&mut self, host: HostId, status: &RoleStatus) {
+        let leader = self.process(host).watch.leader.map(|(leader, _)| leader);
+        let involves_apache = [Some(host), leader].into_iter().flatten().any(|one| self.hosts[one].runs_apache);
+        self.hosts[host].volume.descent.lacks_marks |= involves_apache;
+        let broken = self.discarded_writes(host).or_else(|| self.other_history(host, leader?, status));
+        if let Some(broken) = broken.filter(|_| !self.ledger.has_apache_mixed_histories) {
+            assert!(involves_apache && !self.is_in_order, "{broken}");
+            self.ledger.has_apache_mixed_histories = true;
+        }
+        if !self.hosts[host].runs_apache {
+            self.check_published_members(host);
+        }
+    }
+
+    /// No server gives up an acknowledged write that it knows to be committed.
+    fn discarded_writes(&self, host: HostId) -> Option<String> {
+        let descent = &self.hosts[host].volume.descent;
+        let discarded = &descent.kept - &self.writes_at(host);
+        let is_excused = descent.lacks_marks && !self.is_in_order;
+        (!discarded.is_empty() && !is_excused)
+            .then(|| format!("[discarded write] {} has given up {discarded:?}", self.name(host)))
+    }
+
+    /// Servers that serve together have one history.
+    fn other_history(&self, host: HostId, leader: HostId, status: &RoleStatus) -> Option<String> {
+        let learner = self.hosts[host].process.as_deref()?;
+        let leading = self.hosts[leader].process.as_deref()?;
+        if leading.status.mode != Mode::Leader || leading.status.epoch != status.epoch {
+            return None;
+        }
+        let upto = [learner, leading].map(|process| process.storage.database.read().last_zxid()).into_iter().min()?;
+        let [own, leaders] = [learner, leading]
+            .map(|process| writes_in(process).into_iter().filter(|(_, zxid)| *zxid <= upto).collect::<BTreeSet<_>>());
+        let differing = &own ^ &leaders;
+        let text =
+            || format!("[one history] {} follows {}, but {differing:?} differ", self.name(host), self.name(leader));
+        (!differing.is_empty()).then(text)
+    }
+
+    /// No server names to its clients an ensemble that neither its files nor a server in them has named.
+    fn check_published_members(&mut self, host: HostId) {
+        let database = self.process(host).storage.database.read();
+        let text = database.tree().find(CONFIG).and_then(|znode| znode.data()).unwrap_or_default();
+        let published = Ensemble::parse(&String::from_utf8_lossy(text));
+        drop(database);
+        for address in published.iter().flat_map(Ensemble::servers).filter_map(|(_, server)| Address::of(server)) {
+            let is_named = address == self.hosts[host].address || self.hosts[host].knowledge.names(address);
+            assert!(is_named, "[published members] {} sends its clients to {address}", self.name(host));
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! The opposite error: after the moves in the manual, an ensemble serves. After any others it serves too, once the operator has
+//! corrected its files and has done what its servers say.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
+use zkd_core::database::storage::recovery::{RecoveryOptions, recover};
+use zkd_core::database::tree::TreeOptions;
+use zkd_core::operations::new_database::{write_new_database, zxid_after_restore};
+use zkd_core::replication::peer::DatabaseLoader;
+use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
+use zkd_core::time::WallTime;
+use zkd_core::wire::ids::Zxid;
+
+use super::Site;
+use super::entries::Entries;
+use super::files::ZOO_CFG;
+use super::host::{HostId, Volume};
+use super::tools::Place;
+use crate::schedule::{Us, ms};
+use crate::support::disk::SimDisk;
+
+/// How long an ensemble without faults may take to serve. An Apache member waits out `initLimit` after an election that fails.
+const SERVICE_BOUND: Us = ms(60_000);
+/// How long the operator waits before reading what the servers say.
+const PATIENCE: Us = ms(6000);
+/// How often the operator does what the servers say, before giving up.
+const REMEDIES_MAX: usize = 12;
+
+/// What the operator means by entries that the servers doubt.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Meaning {
+    EntriesAreRight,
+    EntriesAreOutdated,
+}
+
+/// The words of the command in a message that begins with `program`.
+fn command_in(message: &str, program: &str) -> Option<Vec<String>> {
+    let command = message.split('`').find(|part| part.starts_with(program))?;
+    // Every second part is in quotes.
+    let parts = command.split('\'').enumerate();
+    let words =
+        parts.flat_map(|(index, part)| if index % 2 == 1 { vec![part] } else { part.split_whitespace().collect() });
+    Some(words.map(str::to_owned).collect())
+}
+
+/// The values of an option.
+fn values<'a>(words: &'a [String], option: &'a str) -> impl Iterator<Item = &'a str> {
+    words.windows(2).filter(move |pair| pair[0] == option).map(|pair| pair[1].as_str())
+}
+
+impl Site {
+    fn all_serve(&self, hosts: &[HostId]) -> bool {
+        hosts.iter().all(|host| self.serves(*host))
+    }
+
+    /// Why a server does not serve, in its own words.
+    fn complaint(&self, host: HostId) -> String {
+        let running = self.hosts[host].process.as_ref().map(|process| process.status.no_service.clone());
+        running.unwrap_or_else(|| self.hosts[host].exit_message.clone()).unwrap_or_default()
+    }
+
+    fn describe(&self, hosts: &[HostId]) -> String {
+        let line = |host: &HostId| {
+            let state = if self.serves(*host) { "serves".to_owned() } else { self.complaint(*host) };
+            format!("{}: {}", self.name(*host), state.chars().take(150).collect::<String>())
+        };
+        hosts.iter().map(line).collect::<Vec<_>>().join("; ")
+    }
+
+    /// A step of a procedure: the operator waits until these hosts serve.
+    pub(super) fn await_service(&mut self, hosts: &[HostId]) {
+        if self.wait_until(ms(2000), |site| site.all_serve(hosts)) || !self.is_in_order {
+            return;
+        }
+        self.calm_down();
+        let serve = self.wait_until(SERVICE_BOUND, |site| site.all_serve(hosts));
+        assert!(serve, "[service] by the manual, but {}", self.describe(hosts));
+    }
+
+    /// If the operator has kept to the manual, an ensemble serves with the right members and all its writes. With `meaning`, it
+    /// may first ask for a command.
+    pub(super) fn require_service(&mut self, group: usize, meaning: Option<Meaning>) {
+        if !self.is_in_order {
+            return;
+        }
+        self.calm_down();
+        let members = self.members_of(group);
+        if let Some(meaning) = meaning
+            && !self.wait_until(PATIENCE, |site| site.all_serve(&members))
+        {
+            self.answer_doubt(group, meaning);
+        }
+        let owed = self.groups[group].owed.clone();
+        let has_members = |site: &Self, host: HostId| {
+            let saved = site.hosts[host].process.as_ref().and_then(|process| process.saved_members.as_ref());
+            saved.is_none_or(|saved| site.groups[group].entries.are_in(saved.committed()))
+        };
+        let is_right =
+            |site: &Self, host| site.serves(host) && has_members(site, host) && owed.is_subset(&site.writes_at(host));
+        if self.wait_until(SERVICE_BOUND, |site| {
+            site.all_serve(&members) && members.iter().all(|host| is_right(site, *host))
+        }) {
+            return;
+        }
+        assert!(self.all_serve(&members), "[service] by the manual, but {}", self.describe(&members));
+        assert!(
+            members.iter().all(|host| has_members(self, *host)),
+            "[edit] by the manual, but the files have other members"
+        );
+        panic!("[lost write] by the manual, but a member lacks one of {owed:?}");
+    }
+
+    /// After careless moves: the operator stops everything, gives each member the right files, and does what the servers say.
+    pub(super) fn restore_order(&mut self) {
+        // Apache names no remedy, and does not notice a diverged history.
+        if self.plan.has_apache {
+            return self.pass(PATIENCE);
+        }
+        self.pause();
+        self.say(|_| "order is restored".to_owned());
+        self.calm_down();
+        self.is_careful = true;
+        (0..self.hosts.len()).for_each(|host| self.kill(host));
+        for group in 0..self.groups.len() {
+            let members = self.members_of(group);
+            if self.groups[group].entries.voters().is_empty() {
+                continue;
+            }
+            members.iter().for_each(|host| self.install_files(*host, &Place::ZooCfg));
+            self.start_each(&members);
+            self.follow_advice(group, &members);
+            members.iter().for_each(|host| self.kill(*host));
+        }
+    }
+
+    fn follow_advice(&mut self, group: usize, members: &[HostId]) {
+        for _ in 0..REMEDIES_MAX {
+            if self.wait_until(PATIENCE, |site| site.all_serve(members)) {
+                return;
+            }
+            if !self.resynchronise_diverged(members) {
+                self.answer_doubt(group, Meaning::EntriesAreRight);
+            }
+        }
+        panic!("[service] the operator has done what the servers say, but {}", self.describe(members));
+    }
+
+    /// Gives up the data of a member that refuses its leader. Returns whether there is one.
+    fn resynchronise_diverged(&mut self, members: &[HostId]) -> bool {
+        let refuses = |host: &HostId| {
+            ["diverged histories", "resynchronise"].iter().any(|words| self.complaint(*host).contains(words))
+        };
+        let Some(host) = members.iter().copied().find(refuses) else {
+            return false;
+        };
+        self.say(|site| format!("{} is resynchronised", site.name(host)));
+        self.counts.commands += 1;
+        self.kill(host);
+        self.install_volume(host, Volume::default());
+        self.start(host);
+        true
+    }
+
+    /// Runs the command that a member prints for this meaning, if one does.
+    fn answer_doubt(&mut self, group: usize, meaning: Meaning) {
+        let program = match meaning {
+            Meaning::EntriesAreRight => "zkd recover --config",
+            Meaning::EntriesAreOutdated => "sed",
+        };
+        let members = self.members_of(group);
+        let printed = members.iter().find_map(|host| Some((*host, command_in(&self.complaint(*host), program)?)));
+        let Some((host, words)) = printed else { return };
+        self.say(|site| format!("{} runs {}", site.name(host), words.join(" ")));
+        self.counts.commands += 1;
+        let stopped = if meaning == Meaning::EntriesAreRight { members } else { vec![host] };
+        stopped.iter().for_each(|host| self.kill(*host));
+        match meaning {
+            Meaning::EntriesAreRight => self.recover(group, host, &words),
+            Meaning::EntriesAreOutdated => self.sed(host, &words),
+        }
+        self.start_each(&stopped);
+    }
+
+    /// The two expressions that the printed `sed` has: append a line, and delete the entries.
+    fn sed(&mut self, host: HostId, words: &[String]) {
+        assert_eq!(words.last().map(String::as_str), Some(ZOO_CFG));
+        let files = &self.hosts[host].files;
+        let is_entry = |line: &str| line.starts_with("server.") || line.starts_with("dynamicConfigFile");
+        let before = files.zoo_cfg();
+        let appended = values(words, "-e").filter_map(|expression| expression.strip_prefix("$a "));
+        let lines = before.lines().filter(|line| !is_entry(line)).chain(appended);
+        files.put(ZOO_CFG, lines.flat_map(|line| [line, "\n"]).collect());
+        self.note_new_files(host);
+    }
+
+    /// `zkd recover --member` on one host, whose database the others then receive.
+    fn recover(&mut self, group: usize, host: HostId, words: &[String]) {
+        let lines: Vec<_> = values(words, "--member").map(|entry| format!("server.{entry}")).collect();
+        let mut members = Ensemble::parse(&lines.join("\n")).expect("valid members in the command");
+        let disk = &*self.hosts[host].volume.disk;
+        let mut loader = DatabaseLoader::new(TreeOptions::default(), 0);
+        recover(disk, &RecoveryOptions::default(), &mut loader).expect("a database");
+        let (mut database, _) = loader.finish(Arc::default());
+        let last = database.last_zxid();
+        let accepted = read_epoch(disk, EpochFile::Accepted).expect("an intact file").unwrap_or(0);
+        let zxid = zxid_after_restore(Zxid::new(accepted.max(last.epoch()), 0)).expect("epochs are left");
+        let record = EnsembleRecord::load(disk).expect("a disk that works").unwrap_or_default();
+        members.set_version(zxid.0);
+        database.publish_config(&members.text(), zxid.0, WallTime::UNIX_EPOCH);
+
+        let mut recovered = Volume { disk: Rc::new(SimDisk::default()), committed: last, ..Volume::default() };
+        let history = EnsembleRecord { epochs: record.epochs, ..EnsembleRecord::default() };
+        write_new_database(&*recovered.disk, &mut database, zxid, history, &mut |_| Ok(())).expect("a disk that works");
+        recovered.descent.recovered_for = self.ledger.knowledge_of(&Entries::of(&members, self.hosts[host].address));
+        recovered.descent.lacks_marks = true;
+        self.groups[group].owed.clear();
+        for member in self.members_of(group) {
+            self.install_volume(member, recovered.copy());
+        }
+    }
+}
