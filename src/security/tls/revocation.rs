@@ -20,7 +20,7 @@ use x509_parser::extensions::{DistributionPointName, GeneralName, ParsedExtensio
 use x509_parser::oid_registry::OID_PKIX_ACCESS_DESCRIPTOR_OCSP;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use self::answer_cache::ResponseCache;
+use self::answer_cache::{Question, ResponseCache};
 use self::http_fetch::{FetchRequest, FetchResponse, fetch};
 use self::list::RevocationList;
 use self::ocsp::{CertificateStatus, StatusQuestion};
@@ -130,7 +130,8 @@ impl RevocationChecks {
         };
         let mut reasons = Vec::new();
         if self.config.asks_responders {
-            match self.ask_responder(&certificate, issuer).await {
+            let has_list = signs_lists && self.has_list(&distribution_points(&certificate), issuer);
+            match self.ask_responder(&certificate, issuer, has_list).await {
                 Ok(status) => return Ok(status),
                 Err(reason) => reasons.push(reason),
             }
@@ -146,12 +147,13 @@ impl RevocationChecks {
         &self,
         certificate: &X509Certificate<'_>,
         issuer: &[u8],
+        has_fallback: bool,
     ) -> Result<RevocationStatus, String> {
         let address = responder(certificate).ok_or("it names no OCSP responder")?;
         let question = StatusQuestion::new(certificate, issuer).ok_or("its issuer's certificate is invalid")?;
         let request = question.encode().ok_or("its serial number is invalid")?;
         let (asked, key, algorithms) = (address.to_owned(), [&request, issuer].concat(), self.algorithms);
-        let status = self.statuses.get(address, &key, move |_| async move {
+        let status = self.statuses.get(Question { address, subject: &key, has_fallback }, move |_| async move {
             let FetchResponse::New { body, .. } = fetch(&asked, FetchRequest::Ocsp(request), STATUS_BYTES_MAX).await?
             else {
                 return Err("unexpected HTTP status 304 Not Modified".to_owned());
@@ -173,8 +175,9 @@ impl RevocationChecks {
         if points.is_empty() {
             reasons.push("it names no revocation list (CRL distribution point)".to_owned());
         }
-        for (address, point) in points.into_iter().take(ADDRESSES_MAX) {
-            let list = self.list(address, issuer).await;
+        for (at, &(address, point)) in points.iter().enumerate() {
+            let has_fallback = self.has_list(&points[at + 1..], issuer);
+            let list = self.list(Question { address, subject: issuer, has_fallback }).await;
             match list.and_then(|list| list.revocation_s(certificate, point)) {
                 Ok(when) => return Some(when.map(|when| (when, address.to_owned()))),
                 Err(reason) => reasons.push(format!("{address}: {reason}")),
@@ -183,8 +186,14 @@ impl RevocationChecks {
         None
     }
 
-    async fn list(&self, address: &str, issuer: &[u8]) -> Result<Arc<RevocationList>, String> {
-        let (asked, signer, algorithms) = (address.to_owned(), issuer.to_vec(), self.algorithms);
+    /// Whether a valid CRL from one of these addresses is cached.
+    fn has_list(&self, points: &[(&str, &DistributionPointName<'_>)], issuer: &[u8]) -> bool {
+        points.iter().any(|(address, _)| self.lists.has_valid(address, issuer))
+    }
+
+    /// The CRL at an address. The subject of the question is the certificate of its issuer.
+    async fn list(&self, question: Question<'_>) -> Result<Arc<RevocationList>, String> {
+        let (asked, signer, algorithms) = (question.address.to_owned(), question.subject.to_vec(), self.algorithms);
         let read = move |old: Option<Arc<RevocationList>>| async move {
             let unless = old.as_ref().and_then(|old| old.modified.clone());
             match (fetch(&asked, FetchRequest::File { unless }, LIST_BYTES_MAX).await?, old) {
@@ -198,7 +207,7 @@ impl RevocationChecks {
                 (FetchResponse::Unchanged, None) => Err("unexpected HTTP status 304 Not Modified".to_owned()),
             }
         };
-        self.lists.get(address, issuer, read).await
+        self.lists.get(question, read).await
     }
 }
 
@@ -249,7 +258,7 @@ fn distribution_points<'c>(certificate: &'c X509Certificate<'_>) -> Vec<(&'c str
         GeneralName::URI(address) => Some((*address, point)),
         _ => None,
     });
-    addresses.collect()
+    addresses.take(ADDRESSES_MAX).collect()
 }
 
 /// The address of the first OCSP responder that the certificate names.

@@ -1,17 +1,21 @@
-//! Caches CRLs and OCSP responses. Each is fetched by one task at a time, and the handshakes that need it wait for that task.
+//! Caches CRLs and OCSP responses. Each is fetched by one task at a time, which goes on when the handshake that needs it has ended.
 
 use std::collections::HashMap;
 use std::future::Future;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::timeout;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::now_s;
 
-/// How long a handshake waits for a response.
+/// How long a handshake waits for a response that it cannot do without.
 const TIMEOUT: Duration = Duration::from_secs(4);
+/// A handshake that has a valid response waits only while the refresh is younger than this. Without any wait, the first client after
+/// a quiet week would be judged by a list of that age, although its host responds at once.
+const HEAD_START: Duration = Duration::from_millis(500);
 /// How long a fetch may take. If the first handshake times out, later ones still use the result.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
@@ -21,21 +25,38 @@ pub(super) trait Expires: Send + Sync + 'static {
     fn is_valid_at(&self, now_s: i64) -> bool;
 }
 
+/// What a handshake needs to know.
+#[derive(Clone, Copy)]
+pub(super) struct Question<'a> {
+    pub(super) address: &'a str,
+    /// Tells the questions to one address apart.
+    pub(super) subject: &'a [u8],
+    /// Whether another address has given a valid response, which is used if this one has none.
+    pub(super) has_fallback: bool,
+}
+
 /// Cached responses, keyed by URL and request.
 pub(super) struct ResponseCache<T> {
     slots: Mutex<HashMap<Vec<u8>, Arc<Slot<T>>>>,
-    /// At this size, all entries that no handshake is waiting for are evicted.
+    /// At this size, all entries that are not being fetched are evicted.
     answers_max: usize,
     /// How long a response or a failure is cached before the URL is fetched again.
     ask_again: Duration,
 }
 
-type Slot<T> = tokio::sync::Mutex<LastAnswer<T>>;
+type Slot<T> = watch::Sender<LastAnswer<T>>;
 
 struct LastAnswer<T> {
     answer: Option<Arc<T>>,
     failure: Option<String>,
-    asked: Option<Instant>,
+    fetch: Fetch,
+}
+
+#[derive(Clone, Copy)]
+enum Fetch {
+    NotBegun,
+    RunningSince(Instant),
+    EndedAt(Instant),
 }
 
 impl<T: Expires> ResponseCache<T> {
@@ -43,46 +64,39 @@ impl<T: Expires> ResponseCache<T> {
         Self { slots: Mutex::default(), answers_max, ask_again }
     }
 
-    /// A valid response to this request. `ask` receives the previous response, if any, and returns the new one.
+    /// A valid response to this question. `ask` receives the previous response, if any, and returns the new one.
     ///
     /// # Errors
     /// Why there is no valid response.
     pub(super) async fn get<F>(
         &self,
-        address: &str,
-        question: &[u8],
-        ask: impl FnOnce(Option<Arc<T>>) -> F + Send + 'static,
+        question: Question<'_>,
+        ask: impl FnOnce(Option<Arc<T>>) -> F + Send,
     ) -> Result<Arc<T>, String>
     where
         F: Future<Output = Result<Arc<T>, String>> + Send + 'static,
     {
-        let slot = self.slot([address.as_bytes(), b"\n", question].concat());
-        let (address, ask_again) = (address.to_owned(), self.ask_again);
-        // A separate task, so that a large CRL is downloaded completely even if the handshake that needs it has ended.
-        let answered = tokio::spawn(async move {
-            let mut last = slot.lock().await;
-            if last.asked.is_none_or(|asked| asked.elapsed() >= ask_again) {
-                let answer = timeout(ANSWER_MAX, ask(last.answer.clone())).await;
-                match answer.unwrap_or_else(|_| Err(format!("no response within {} s", ANSWER_MAX.as_secs()))) {
-                    Ok(answer) => (last.answer, last.failure) = (Some(answer), None),
-                    Err(failure) => last.failure = Some(failure),
-                }
-                last.asked = Some(Instant::now());
-                if let (Some(reason), Some(_)) = (&last.failure, last.valid()) {
-                    tracing::warn!(
-                        address,
-                        reason,
-                        "cannot refresh a CRL or OCSP response; using the cached one until it expires"
-                    );
-                }
-            }
-            last.valid()
-                .ok_or_else(|| last.failure.clone().unwrap_or_else(|| "the cached response has expired".to_owned()))
-        });
-        match timeout(TIMEOUT, answered).await {
-            Ok(answer) => answer.unwrap_or_else(|error| Err(error.to_string())),
-            Err(_) => Err(format!("no response within {} s", TIMEOUT.as_secs())),
+        let slot = self.slot(key(question.address, question.subject));
+        if slot.send_if_modified(|last| last.begin_fetch_after(self.ask_again)) {
+            let previous = slot.borrow().answer.clone();
+            tokio::spawn(refresh(Arc::clone(&slot), question.address.to_owned(), ask(previous)));
         }
+        let deadline = slot.borrow().deadline(question.has_fallback);
+        let mut changes = slot.subscribe();
+        let ended = changes.wait_for(|last| matches!(last.fetch, Fetch::EndedAt(_)));
+        let has_ended = timeout_at(deadline, ended).await.is_ok();
+        let last = slot.borrow();
+        last.valid().ok_or_else(|| match &last.failure {
+            _ if !has_ended => format!("no response within {} s", TIMEOUT.as_secs()),
+            Some(failure) => failure.clone(),
+            None => "the cached response has expired".to_owned(),
+        })
+    }
+
+    /// Whether a valid response is cached.
+    pub(super) fn has_valid(&self, address: &str, subject: &[u8]) -> bool {
+        let slot = self.slots.lock().get(&key(address, subject)).cloned();
+        slot.is_some_and(|slot| slot.borrow().valid().is_some())
     }
 
     fn slot(&self, key: Vec<u8>) -> Arc<Slot<T>> {
@@ -90,13 +104,59 @@ impl<T: Expires> ResponseCache<T> {
         if slots.len() >= self.answers_max && !slots.contains_key(&key) {
             slots.retain(|_, slot| Arc::strong_count(slot) > 1);
         }
-        let new = || Arc::new(Slot::new(LastAnswer { answer: None, failure: None, asked: None }));
+        let new = || Arc::new(Slot::new(LastAnswer { answer: None, failure: None, fetch: Fetch::NotBegun }));
         Arc::clone(slots.entry(key).or_insert_with(new))
     }
+}
+
+fn key(address: &str, subject: &[u8]) -> Vec<u8> {
+    [address.as_bytes(), b"\n", subject].concat()
+}
+
+async fn refresh<T: Expires>(
+    slot: Arc<Slot<T>>,
+    address: String,
+    fetched: impl Future<Output = Result<Arc<T>, String>>,
+) {
+    let answer = timeout(ANSWER_MAX, fetched).await;
+    let answer = answer.unwrap_or_else(|_| Err(format!("no response within {} s", ANSWER_MAX.as_secs())));
+    if let Err(reason) = &answer
+        && slot.borrow().valid().is_some()
+    {
+        tracing::warn!(address, reason, "cannot refresh a CRL or OCSP response; using the cached one until it expires");
+    }
+    slot.send_modify(|last| {
+        last.failure = answer.as_ref().err().cloned();
+        if let Ok(answer) = answer {
+            last.answer = Some(answer);
+        }
+        last.fetch = Fetch::EndedAt(Instant::now());
+    });
 }
 
 impl<T: Expires> LastAnswer<T> {
     fn valid(&self) -> Option<Arc<T>> {
         self.answer.clone().filter(|answer| answer.is_valid_at(now_s()))
+    }
+
+    /// Returns true if the caller has to fetch, because no fetch runs or has ended within `pause`.
+    fn begin_fetch_after(&mut self, pause: Duration) -> bool {
+        let is_due = match self.fetch {
+            Fetch::NotBegun => true,
+            Fetch::RunningSince(_) => false,
+            Fetch::EndedAt(ended) => ended.elapsed() >= pause,
+        };
+        if is_due {
+            self.fetch = Fetch::RunningSince(Instant::now());
+        }
+        is_due
+    }
+
+    /// Until when a handshake waits for a running fetch.
+    fn deadline(&self, has_fallback: bool) -> Instant {
+        match self.fetch {
+            Fetch::RunningSince(began) if has_fallback || self.valid().is_some() => began + HEAD_START,
+            _ => Instant::now() + TIMEOUT,
+        }
     }
 }

@@ -134,13 +134,17 @@ impl Expires for Valid {
     }
 }
 
+fn about(subject: &[u8]) -> Question<'_> {
+    Question { address: "a", subject, has_fallback: false }
+}
+
 #[tokio::test]
 async fn an_address_is_asked_once_for_all_who_wait() {
     let cache = ResponseCache::new(10, Duration::MAX);
     let count = Arc::new(AtomicUsize::new(0));
     let get = || {
         let count = Arc::clone(&count);
-        cache.get("a", b"", move |_| async move {
+        cache.get(about(b""), move |_| async move {
             tokio::task::yield_now().await;
             count.fetch_add(1, SeqCst);
             Ok(Arc::new(Valid(true)))
@@ -155,8 +159,60 @@ async fn an_address_is_asked_once_for_all_who_wait() {
 async fn an_old_answer_counts_until_it_expires_if_the_address_fails() {
     let cache = ResponseCache::new(10, Duration::ZERO);
     for (question, valid) in [(b"1", true), (b"2", false)] {
-        let _first = cache.get("a", question, move |_| async move { Ok(Arc::new(Valid(valid))) }).await;
-        let second = cache.get("a", question, |_| async { Err("unreachable".to_owned()) }).await;
+        let _first = cache.get(about(question), move |_| async move { Ok(Arc::new(Valid(valid))) }).await;
+        let second = cache.get(about(question), |_| async { Err("unreachable".to_owned()) }).await;
         assert_eq!(second.map(drop), if valid { Ok(()) } else { Err("unreachable".to_owned()) });
     }
+}
+
+/// Asks an address that never responds. `None` if the handshake waits for longer than this.
+async fn ask_silent(
+    cache: &ResponseCache<Valid>,
+    question: Question<'_>,
+    wait_ms: u64,
+) -> Option<Result<Arc<Valid>, String>> {
+    // Timers fire in their order, so a slow machine changes nothing.
+    let answer = cache.get(question, |_| std::future::pending());
+    tokio::time::timeout(Duration::from_millis(wait_ms), answer).await.ok()
+}
+
+async fn ask_quick(cache: &ResponseCache<Valid>) -> Arc<Valid> {
+    cache.get(about(b""), |_| async { Ok(Arc::new(Valid(true))) }).await.expect("a response")
+}
+
+#[tokio::test]
+async fn a_silent_address_refuses_nobody_who_has_a_valid_answer() {
+    let cache = ResponseCache::new(10, Duration::ZERO);
+    let first = ask_quick(&cache).await;
+    // Only the beginning of the refresh is waited for.
+    for wait_ms in [3000, 100, 100] {
+        let answer = ask_silent(&cache, about(b""), wait_ms).await.expect("no long wait");
+        assert!(Arc::ptr_eq(&answer.expect("the cached response"), &first));
+    }
+}
+
+#[tokio::test]
+async fn a_refresh_applies_at_once_if_it_is_quick_and_else_when_it_has_ended() {
+    let cache = ResponseCache::new(10, Duration::ZERO);
+    let first = ask_quick(&cache).await;
+    let second = ask_quick(&cache).await;
+    assert!(!Arc::ptr_eq(&first, &second));
+
+    let (respond, response) = tokio::sync::oneshot::channel();
+    let during = cache.get(about(b""), |_| async { Ok(response.await.expect("sent")) }).await;
+    assert!(Arc::ptr_eq(&during.expect("the cached response"), &second));
+    let third = Arc::new(Valid(true));
+    assert!(respond.send(Arc::clone(&third)).is_ok());
+    tokio::task::yield_now().await;
+    let after = cache.get(about(b""), |_| async { Err("unreachable".to_owned()) }).await;
+    assert!(Arc::ptr_eq(&after.expect("the cached response"), &third));
+}
+
+#[tokio::test]
+async fn a_slow_address_is_waited_for_unless_another_has_given_a_valid_answer() {
+    let cache = ResponseCache::new(10, Duration::ZERO);
+    assert!(ask_silent(&cache, about(b""), 600).await.is_none());
+    let with_fallback = Question { has_fallback: true, ..about(b"") };
+    assert!(ask_silent(&cache, with_fallback, 100).await.expect("no wait").is_err());
+    assert!(!cache.has_valid("a", b""));
 }
