@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 use tokio::net::UnixStream;
+use tokio::net::unix::UCred;
 
 use crate::platform::{is_signalable_peer, read_kernel_file, tcp_listeners};
 
@@ -24,9 +25,20 @@ fn maps_all_users(map: &str) -> bool {
     lengths.map(u64::from).sum::<u64>() == u64::from(u32::MAX)
 }
 
+/// Whether the kernel reports this very process as the peer, as gVisor did for every peer before November 2025.
+/// No process of zkd calls itself.
+pub(crate) fn hides_peer(socket: &UnixStream) -> bool {
+    let pid = socket.peer_cred().ok().and_then(|peer| peer.pid());
+    pid == Some(rustix::process::getpid().as_raw_nonzero().get())
+}
+
+fn credentials(socket: &UnixStream) -> Option<UCred> {
+    if hides_peer(socket) { None } else { socket.peer_cred().ok() }
+}
+
 /// The peer's user ID, if it is proven to be root or the user of this process.
 pub(crate) fn root_or_own_user(socket: &UnixStream) -> Option<u32> {
-    let peer = socket.peer_cred().ok()?;
+    let peer = credentials(socket)?;
     let uid = peer.uid();
     let own = rustix::process::geteuid().as_raw();
     let is_proven = if is_ambiguous(uid) {
@@ -40,7 +52,11 @@ pub(crate) fn root_or_own_user(socket: &UnixStream) -> Option<u32> {
 
 /// Whether the peer is the user who listens at one of these TCP `addresses`, on this host.
 pub(crate) fn listens_at(socket: &UnixStream, addresses: &[SocketAddr]) -> bool {
-    let (Ok(peer), Ok(listeners)) = (socket.peer_cred(), tcp_listeners()) else { return false };
+    credentials(socket).is_some_and(|peer| has_listeners(peer.uid(), addresses))
+}
+
+fn has_listeners(uid: u32, addresses: &[SocketAddr]) -> bool {
+    let Ok(listeners) = tcp_listeners() else { return false };
     let mut owners = Vec::new();
     for address in addresses {
         if !is_of_this_host(*address) {
@@ -52,7 +68,7 @@ pub(crate) fn listens_at(socket: &UnixStream, addresses: &[SocketAddr]) -> bool 
         };
         owners.extend(listeners.iter().filter(|(bound, _)| serves(bound)).map(|(_, owner)| *owner));
     }
-    !owners.is_empty() && owners.iter().all(|owner| *owner == peer.uid()) && !is_ambiguous(peer.uid())
+    !owners.is_empty() && owners.iter().all(|owner| *owner == uid) && !is_ambiguous(uid)
 }
 
 /// The route to a local address begins at that address. A test by `bind` would pass anywhere with `ip_nonlocal_bind`.
@@ -80,14 +96,22 @@ mod tests {
         assert!(!maps_all_users("65534 61001 1\n") && !maps_all_users(""));
     }
 
-    #[tokio::test]
-    async fn a_peer_is_the_server_only_if_it_has_the_servers_port() {
-        let (socket, _peer) = UnixStream::pair().expect("a socket");
-        assert_eq!(root_or_own_user(&socket), Some(rustix::process::geteuid().as_raw()));
+    #[test]
+    fn a_user_is_the_server_only_if_it_has_the_servers_port() {
+        let own = rustix::process::geteuid().as_raw();
         let listener = TcpListener::bind("127.0.0.1:0").expect("a socket");
         let address = listener.local_addr().expect("a socket");
-        assert!(listens_at(&socket, &[address]));
-        assert!(!listens_at(&socket, &[SocketAddr::from(([127, 0, 0, 1], 0))]));
-        assert!(!listens_at(&socket, &[]));
+        assert!(has_listeners(own, &[address]));
+        assert!(!has_listeners(own + 1, &[address]));
+        assert!(!has_listeners(own, &[SocketAddr::from(([127, 0, 0, 1], 0))]));
+        assert!(!has_listeners(own, &[]));
+    }
+
+    #[tokio::test]
+    async fn the_credentials_of_this_very_process_prove_nothing() {
+        let (socket, _peer) = UnixStream::pair().expect("a socket");
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a socket");
+        assert_eq!(root_or_own_user(&socket), None);
+        assert!(!listens_at(&socket, &[listener.local_addr().expect("a socket")]));
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use crate::client::api::ReloadReport;
 use crate::database::pipeline::audit_server;
 use crate::server::admin::ServerView;
-use crate::sockets::local_peer::root_or_own_user;
+use crate::sockets::local_peer::{hides_peer, root_or_own_user};
 use crate::workers::BLOCKING;
 
 const RELOAD: u8 = b'r';
@@ -96,6 +96,10 @@ pub(crate) async fn ask(pid: u32, dry_run: bool) -> anyhow::Result<Result<Reload
     })?;
     stream.set_nonblocking(true)?;
     let mut stream = UnixStream::from_std(stream)?;
+    anyhow::ensure!(
+        !hides_peer(&stream),
+        "this kernel does not tell who is at the other end of a socket; use --server"
+    );
     // Any local user can bind an abstract name.
     let listener = stream.peer_cred()?.pid().and_then(|pid| u32::try_from(pid).ok());
     anyhow::ensure!(
