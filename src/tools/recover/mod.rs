@@ -26,7 +26,7 @@ use crate::database::storage::read_until::each_txn;
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::disk::{Directories, ReadOnlyDisk};
 use crate::operations::new_database::zxid_after_restore;
-use crate::replication::zab::{EpochHistory, EpochStart};
+use crate::replication::zab::{EnsembleRecord, EpochHistory, EpochStart};
 use crate::server::node::read_committed_zxid;
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
@@ -247,7 +247,9 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     let members = recovered_members(named, configured.clone(), in_data.as_ref(), zxid);
     if let Some(members) = &members {
         print_text(&describe(members, in_data.as_ref()));
-        print_text(&warn_of_left_out(members, configured.chain(&in_data)));
+        // Static members are in no snapshot, and the files may have been edited already.
+        let recorded = EnsembleRecord::load(&disk)?.unwrap_or_default().configurations;
+        print_text(&warn_of_left_out(members, configured.chain(&in_data).chain(recorded.last())));
     }
     let mut found = NewestProtections::default();
     found.read_source(source, &database);

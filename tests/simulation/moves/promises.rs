@@ -222,10 +222,10 @@ impl Site {
                 process.watch.has_forgetful_learner = false;
             }
             Output::Dial { .. } => self.note_kept(host),
+            Output::Append(_) if is_standalone && process.watch.has_written_alone => {}
             Output::Append(_) if is_standalone => {
-                if !std::mem::replace(&mut process.watch.has_written_alone, true) {
-                    self.fork_lineage(host);
-                }
+                process.watch.has_written_alone = true;
+                self.fork_lineage(host);
             }
             Output::WriteEpoch(EpochFile::Current, _) => self.join_epoch(host),
             Output::Append(_) | Output::WriteSnapshot(_) | Output::Truncate(_) | Output::TruncateLog(_) => {

@@ -361,7 +361,8 @@ def end_refusal(site: Site, outcome: Outcome, binary: str) -> None:
         for member in site.members:
             subprocess.run(command, shell=True, cwd=member.server.work, check=True)
     else:
-        subprocess.run(f"{command.replace('zkd', binary, 1)} --yes", shell=True, cwd=first.server.work, check=True, stdout=subprocess.DEVNULL)
+        said = subprocess.check_output(f"{command.replace('zkd', binary, 1)} --yes", shell=True, cwd=first.server.work, text=True)
+        assert "left out: server " in said, said
     site.ensemble.launch()
 
 

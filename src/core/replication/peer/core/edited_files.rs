@@ -8,7 +8,7 @@ use super::members::one_line;
 use crate::config::is_toml;
 use crate::database::storage::epochs::is_epoch_of_restore;
 use crate::replication::peer::can_be_repaired;
-use crate::replication::zab::{Ensemble, HistoryState, reconfiguration};
+use crate::replication::zab::{Ensemble, HistoryState, Membership, reconfiguration};
 use crate::time::Now;
 use crate::wire::ids::Zxid;
 
@@ -164,13 +164,7 @@ impl Core {
         let membership = self.members.membership.as_ref()?;
         let file = self.config.settings.file.as_deref().unwrap_or_else(|| Path::new("zoo.cfg")).to_string_lossy();
         if !membership.can_reach_earlier_quorums() {
-            return Some(format!(
-                "the server.N entries leave out a majority of the voters that these data come from, which may have newer writes, so \
-                 this server elects no leader without them. If you are replacing them, keep them running until a new member leads. \
-                 If the entries are right, as for a copy, stop the servers and run `{}`. If they are outdated, {} and restart",
-                recover_command(&file, self.members()),
-                edit_advice(&file, membership.earlier().last()?)
-            ));
+            return explain_missing_voters(&file, membership);
         }
         let told = self.members.unheeded.as_ref()?;
         Some(format!(
@@ -180,6 +174,23 @@ impl Core {
             edit_advice(&file, told)
         ))
     }
+}
+
+fn explain_missing_voters(file: &str, membership: &Membership) -> Option<String> {
+    let in_data = membership.earlier().last()?;
+    // Files with a newer version than the data are not outdated, and the members in the data may be long gone.
+    let other_meaning = if membership.newest_version() > in_data.version() {
+        "The data are older than the entries, so this is not needed if other members have newer data: start those"
+            .to_owned()
+    } else {
+        format!("If they are outdated, {} and restart", edit_advice(file, in_data))
+    };
+    Some(format!(
+        "the server.N entries leave out a majority of the voters that these data come from, which may have newer writes, so this \
+         server elects no leader without them. To replace running voters, keep a majority of them in each step. If the entries are \
+         right, as for a copy, stop the servers and run `{}` on the one with the newest data. {other_meaning}",
+        recover_command(file, membership.committed())
+    ))
 }
 
 fn recover_command(file: &str, members: &Ensemble) -> String {
@@ -219,6 +230,21 @@ fn quoted(text: &str) -> String {
 mod tests {
     use super::*;
     use crate::config::Config;
+
+    #[test]
+    fn the_members_in_the_data_are_offered_unless_the_files_are_newer() {
+        let members = |ids: [i64; 3], version: i64| {
+            let entries = ids.map(|id| format!("server.{id}=zk{id}:1:2\n")).concat();
+            Ensemble::parse(&format!("{entries}version={version:x}")).expect("members")
+        };
+        for (version_of_files, offers_edit) in [(0, true), (5, true), (9, false)] {
+            let mut membership = Membership::settled(members([1, 4, 5], version_of_files));
+            membership.keep_files_over(vec![members([1, 2, 3], 5)]);
+            let text = explain_missing_voters("zoo.cfg", &membership).expect("a doubt");
+            assert!(text.contains("`zkd recover --config 'zoo.cfg' --member '1=zk1"), "{text}");
+            assert_eq!(text.contains("`sed "), offers_edit, "{text}");
+        }
+    }
 
     #[test]
     fn the_advice_for_a_toml_file_leaves_it_valid() {
