@@ -4,16 +4,12 @@
 use std::path::Path;
 
 use super::Core;
-use super::members::one_line;
 use crate::config::is_toml;
 use crate::database::storage::epochs::is_epoch_of_restore;
 use crate::replication::peer::can_be_repaired;
 use crate::replication::zab::{Ensemble, HistoryState, Membership, reconfiguration};
 use crate::time::Now;
 use crate::wire::ids::Zxid;
-
-/// Log filters name the module that had these messages.
-const LOG_TARGET: &str = "zkd::replication::peer::core::members";
 
 const UNSTORED_EPOCH: &str = "this server is a voter in its database and an observer with syncEnabled=false in its \
     configuration, so it does not vote until a leader has sent it the database; see `zkd recover` if there is no quorum";
@@ -33,16 +29,7 @@ impl Core {
         } else if self.require_recorded_quorums() && self.membership().can_reach_earlier_quorums() {
             self.warn_of_joint_quorum();
         }
-        if let Some(reason) = self.why_members_are_in_doubt() {
-            tracing::warn!(target: LOG_TARGET, "the configuration does not fit the database: {reason}");
-        } else if let Some(in_database) = self.other_members_in_database() {
-            tracing::warn!(
-                target: LOG_TARGET,
-                in_database = one_line(in_database),
-                "the server.N entries differ from the members in the database; the entries apply unless one of their servers \
-                 tells newer members, and a majority of both is required until a leader is established"
-            );
-        }
+        self.warn_of_edited_files();
         self.publish_members(now);
     }
 
@@ -150,13 +137,6 @@ impl Core {
             self.provenance.state = HistoryState::Lost;
             self.members.mismatch = Some(UNSTORED_EPOCH);
         }
-    }
-
-    fn other_members_in_database(&self) -> Option<&Ensemble> {
-        if !self.reconfigures() {
-            return None;
-        }
-        self.membership().earlier().last().filter(|members| !members.same_entries(self.members()))
     }
 
     /// If the files can mean two things, explains both, with a command for each.

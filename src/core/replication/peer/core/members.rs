@@ -377,6 +377,25 @@ impl Core {
         !self.reconfigures() && self.change_members(|membership| membership.require(recorded))
     }
 
+    pub(super) fn warn_of_edited_files(&self) {
+        if let Some(reason) = self.why_members_are_in_doubt() {
+            warn!("the configuration does not fit the database: {reason}");
+        } else if let Some(in_database) = self.other_members_in_database() {
+            warn!(
+                in_database = one_line(in_database),
+                "the server.N entries differ from the members in the database; the entries apply unless one of their servers \
+                 tells newer members, and a majority of both is required until a leader is established"
+            );
+        }
+    }
+
+    fn other_members_in_database(&self) -> Option<&Ensemble> {
+        if !self.reconfigures() {
+            return None;
+        }
+        self.membership().earlier().last().filter(|members| !members.same_entries(self.members()))
+    }
+
     pub(super) fn warn_of_joint_quorum(&self) {
         for members in self.membership().earlier() {
             warn!(
@@ -399,6 +418,6 @@ impl Core {
     }
 }
 
-pub(super) fn one_line(members: &Ensemble) -> String {
+fn one_line(members: &Ensemble) -> String {
     members.servers().map(|(sid, server)| format!("{}={server}", sid.0)).collect::<Vec<_>>().join(" ")
 }
