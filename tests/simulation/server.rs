@@ -398,6 +398,7 @@ impl World {
                 let is_news = server.members.newest().version() > server.members_before.newest().version();
                 if is_news && self.random.u32(0..4) == 0 {
                     server.members = server.members_before.clone();
+                    self.invariants.members.are_files_outdated = true;
                 }
                 server.disk.power_cut(&mut self.random);
             }

@@ -11,13 +11,15 @@ use super::lineage::Lineage;
 pub(crate) struct Members {
     /// The members after the last committed reconfiguration.
     pub(crate) in_force: Ensemble,
+    /// A server has lost a saved configuration, as if its files were not writable. Its older ones may then apply again.
+    pub(crate) are_files_outdated: bool,
     /// Operators change the server lines on one server after the other, so that each leader counts its own members.
     by_lines: bool,
 }
 
 impl Members {
     pub(super) fn new(begin: Ensemble, by_lines: bool) -> Self {
-        Self { in_force: begin, by_lines }
+        Self { in_force: begin, are_files_outdated: false, by_lines }
     }
 
     /// The new members, if the txn is a reconfiguration.

@@ -322,6 +322,16 @@ impl Invariants {
     pub(crate) fn members_stored(&mut self, node: usize, members: &Ensemble) {
         if members.zxid().counter() > 0 {
             self.commits(node, members.zxid());
+            return;
+        }
+        // A leader with outdated files begins its epoch with their members. Its history still needs the quorums before them.
+        let logged = self.durability.logged[node];
+        let begins_epoch = members.version() > self.members.in_force.version() && logged < members.zxid();
+        if self.members.are_files_outdated && begins_epoch {
+            self.commits(node, logged);
+            if !self.members.in_force.same_members(members) {
+                self.members.in_force = members.clone();
+            }
         }
     }
 
