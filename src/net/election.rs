@@ -26,8 +26,8 @@ use super::exposure::warn_if_exposed;
 use super::quorum_sasl::QuorumSasl;
 use crate::config::{HostPort, is_wildcard};
 use crate::replication::peer::Input;
-use crate::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Membership, Notification};
-use crate::security::tls::{QuorumTls, Stream};
+use crate::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Membership, Notification, Standing};
+use crate::security::tls::{PeerCertificate, QuorumTls, Stream};
 use crate::sockets::connect::connect;
 use crate::sockets::listen::{keep_listening, listen_for_servers, listen_when_moved};
 use crate::sockets::resolve::cache_addresses;
@@ -84,10 +84,23 @@ struct RemoteServer {
     announced: Vec<String>,
 }
 
+/// The other end of a connection.
+#[derive(Clone)]
+struct OtherEnd {
+    ip: IpAddr,
+    certificate: PeerCertificate,
+}
+
+/// How well a connection fits the entry of its ID. The order of the fields makes the certificate outrank the address.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Fit {
+    is_proved: bool,
+    is_at_configured_address: bool,
+}
+
 struct ElectionConnection {
     number: u64,
-    /// The address of the other end.
-    ip: IpAddr,
+    other: OtherEnd,
     since: Instant,
     /// When its last message has arrived.
     heard_at: Option<Instant>,
@@ -153,6 +166,9 @@ impl ElectionPort {
         let mut servers = self.shared.servers.lock();
         let server = servers.entry(sid).or_default();
         self.shared.carry_out(server.link.notify(notification), sid, server);
+        if server.connection.as_ref().is_some_and(|connection| !self.shared.fit(sid, &connection.other).is_proved) {
+            self.shared.carry_out(server.link.require_another(), sid, server);
+        }
     }
 }
 
@@ -237,7 +253,7 @@ impl ElectionShared {
     async fn receive(self: &Arc<Self>, socket: TcpStream, from: IpAddr) -> io::Result<()> {
         socket.set_nodelay(true)?;
         self.set_up(&socket)?;
-        let mut stream = self.config.quorum_tls.accept(socket, self.addresses.hosts()).await?;
+        let (mut stream, certificate) = self.config.quorum_tls.accept(socket, self.addresses.hosts()).await?;
         let hello = timeout(self.config.hello, read_hello(&mut stream)).await??;
         let sid =
             Sid::new(hello.sid).ok_or_else(|| io::Error::other(format!("{} is not a valid server id", hello.sid)))?;
@@ -247,9 +263,11 @@ impl ElectionShared {
             return Err(io::Error::other("the other server has the same myid as this one"));
         }
         self.addresses.admit(sid)?;
-        self.refuse_duplicate(sid, from)?;
+        let other = OtherEnd { ip: from, certificate };
+        self.refuse_duplicate(sid, &other)?;
+        self.note_certificate(sid, &other);
         if sid > me {
-            self.keep(sid, (stream, from), received);
+            self.keep(sid, (stream, other), received);
             return Ok(());
         }
         // A message that the other server has sent already is lost with this connection. As with Apache, that server
@@ -264,21 +282,34 @@ impl ElectionShared {
         Ok(())
     }
 
-    /// A new connection replaces the old one, unless that is alive and has the configured address, and the new one has not. Then
+    fn fit(&self, sid: Sid, other: &OtherEnd) -> Fit {
+        Fit {
+            is_proved: self.addresses.standing(sid, &other.certificate) != Standing::OtherHost,
+            is_at_configured_address: self.addresses.is_configured_at(sid, other.ip),
+        }
+    }
+
+    fn note_certificate(&self, sid: Sid, other: &OtherEnd) {
+        if self.addresses.standing(sid, &other.certificate) == Standing::Member {
+            self.config.quorum_tls.note_member(sid, &other.certificate);
+        }
+    }
+
+    /// A new connection replaces the old one, unless that is alive and fits the server's entry better. Then
     /// the new one is from a clone. A server behind NAT that has restarted waits until its old connection is silent.
-    fn refuse_duplicate(&self, sid: Sid, from: IpAddr) -> io::Result<()> {
+    fn refuse_duplicate(&self, sid: Sid, new: &OtherEnd) -> io::Result<()> {
         let mut servers = self.servers.lock();
         let Some(old) = servers.get_mut(&sid).and_then(|server| server.connection.as_mut()) else { return Ok(()) };
         let is_alive = old.heard_at.is_some_and(|at| at.elapsed() < 2 * self.config.heartbeat);
-        if !is_alive || !self.addresses.is_configured_at(sid, old.ip) || self.addresses.is_configured_at(sid, from) {
+        if !is_alive || self.fit(sid, &old.other) <= self.fit(sid, new) {
             return Ok(());
         }
         // Behind NAT, one server's own attempt can arrive while the connection that this server has dialled is new.
         let is_established = old.since.elapsed() > 4 * self.config.heartbeat;
         if is_established && !std::mem::replace(&mut old.has_warned, true) {
             tracing::warn!(
-                %from,
-                connected = %old.ip,
+                from = %new.ip,
+                connected = %old.other.ip,
                 "two servers have the myid {}: refusing an election connection, because that member is connected from its \
                  configured address. Stop the other server, or give it a different myid and its own server.N entry",
                 sid.0
@@ -303,6 +334,9 @@ impl ElectionShared {
         self.runtime.spawn(async move {
             let connected = shared.connect(sid, announced).await;
             let is_connected = shared.servers.lock().get_mut(&sid).is_some_and(|server| server.link.dial_ended());
+            if let Ok((_, other)) = &connected {
+                shared.note_certificate(sid, other);
+            }
             match connected {
                 Ok(connected) if sid < shared.addresses.me() => shared.keep(sid, connected, Vec::new()),
                 // The other server has the larger id. It has read this server's hello and will connect back.
@@ -318,7 +352,7 @@ impl ElectionShared {
     }
 
     /// Connects at the addresses that the server has just announced, or else at those of the configuration (election.md 2.1).
-    async fn connect(&self, sid: Sid, announced: Vec<String>) -> io::Result<(Stream, IpAddr)> {
+    async fn connect(&self, sid: Sid, announced: Vec<String>) -> io::Result<(Stream, OtherEnd)> {
         let configured = self.addresses.election(sid);
         let addresses = if announced.is_empty() { &configured } else { &announced };
         let socket = connect(addresses, self.config.connect).await?;
@@ -326,11 +360,11 @@ impl ElectionShared {
         let ip = socket.peer_addr()?.ip();
         // The certificate has to match a configured address if there is one: an announced address proves nothing.
         let certified = if configured.is_empty() { &announced } else { &configured };
-        let mut stream = self.config.quorum_tls.connect(socket, certified).await?;
+        let (mut stream, certificate) = self.config.quorum_tls.connect(socket, certified).await?;
         stream.write_all(&encode_hello(&self.addresses)).await?;
         stream.flush().await?;
         self.config.sasl.authenticate_to(&mut stream, certified, self.config.hello).await?;
-        Ok((stream, ip))
+        Ok((stream, OtherEnd { ip, certificate }))
     }
 
     /// Sets socket options. If sent data is not acknowledged for as long as a hello may take, the connection ends. TCP alone
@@ -342,7 +376,10 @@ impl ElectionShared {
     }
 
     /// Makes `stream` the connection to a server. `received` are the first bytes that the server has sent on it.
-    fn keep(self: &Arc<Self>, sid: Sid, (stream, ip): (Stream, IpAddr), received: Vec<u8>) {
+    fn keep(self: &Arc<Self>, sid: Sid, (stream, other): (Stream, OtherEnd), received: Vec<u8>) {
+        if !self.fit(sid, &other).is_proved {
+            warn_of_other_host(sid, other.ip);
+        }
         let mut servers = self.servers.lock();
         let server = servers.entry(sid).or_default();
         server.disconnect();
@@ -355,9 +392,10 @@ impl ElectionShared {
         for host in self.addresses.hosts() {
             self.runtime.spawn(cache_addresses(host));
         }
+        let tasks_other = other.clone();
         let task = self.runtime.spawn(async move {
             shared.inputs.send(Input::Reachable { server: sid, is_reachable: true });
-            let ended = shared.exchange_messages(sid, ip, stream, &received, &woken).await;
+            let ended = shared.exchange_messages(sid, &tasks_other, stream, &received, &woken).await;
             let mut servers = shared.servers.lock();
             let server = servers.entry(sid).or_default();
             if let Err(error) = ended
@@ -368,13 +406,13 @@ impl ElectionShared {
         });
         let (since, task) = (Instant::now(), task.abort_handle());
         server.connection =
-            Some(ElectionConnection { number, ip, since, heard_at: None, has_warned: false, wake, task });
+            Some(ElectionConnection { number, other, since, heard_at: None, has_warned: false, wake, task });
     }
 
     async fn exchange_messages(
         self: &Arc<Self>,
         sid: Sid,
-        ip: IpAddr,
+        other: &OtherEnd,
         stream: Stream,
         received: &[u8],
         wake: &Notify,
@@ -389,11 +427,12 @@ impl ElectionShared {
                     Ok(notification) => {
                         self.servers.lock().entry(sid).or_default().heard(Some(&notification));
                         // The cache of names may learn the address only after the connection was made.
-                        if !is_at_configured_address && self.addresses.is_configured_at(sid, ip) {
+                        if !is_at_configured_address && self.addresses.is_configured_at(sid, other.ip) {
                             is_at_configured_address = true;
                             self.inputs.send(Input::ElectionAtConfiguredAddress(sid));
                         }
-                        self.inputs.send(Input::Notified(sid, notification));
+                        let proof = self.addresses.proof(&other.certificate);
+                        self.inputs.send(Input::Notified(sid, notification, proof));
                     }
                     Err(_) if *message == *ELECTION_HEARTBEAT => {
                         self.servers.lock().entry(sid).or_default().heard(None)
@@ -427,6 +466,7 @@ impl ElectionShared {
             ended = receive => ended,
             ended = send => ended,
             ended = beat => ended,
+            revoked = self.config.quorum_tls.until_revoked(&other.certificate) => revoked,
         }
     }
 
@@ -440,6 +480,15 @@ impl ElectionShared {
         self.inputs.send(Input::Reachable { server: sid, is_reachable: false });
         self.carry_out(server.link.lost(is_network_failure(error.kind())), sid, server);
     }
+}
+
+fn warn_of_other_host(sid: Sid, address: IpAddr) {
+    tracing::warn!(
+        %address,
+        "a server has the myid {0}, but its certificate is not for the host in server.{0}, so it can follow but has no vote. If \
+         that host was replaced, stop it and revoke its certificate. If the member has moved, correct its entry",
+        sid.0
+    );
 }
 
 /// Whether the network or the other host was unreachable, so that the last message may not have arrived.

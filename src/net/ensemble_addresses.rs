@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use parking_lot::RwLock;
 
 use crate::config::{ServerAddress, ServerSpec, is_loopback, is_wildcard};
 use crate::replication::peer::LearnerPort;
-use crate::replication::zab::{Ensemble, Membership};
+use crate::replication::zab::{Ensemble, Membership, Proof, Standing};
+use crate::security::tls::PeerCertificate;
 use crate::sockets::resolve::has_cached_address;
 use crate::wire::ids::Sid;
 
@@ -140,6 +142,27 @@ impl EnsembleAddresses {
         let known = self.known.read();
         let entries = servers(&known.membership).filter(|(id, _)| *id == sid);
         entries.flat_map(|(_, server)| &server.addresses).any(|address| has_cached_address(&address.host, ip))
+    }
+
+    /// What a certificate proves now: its own hosts, and the members' names that last resolved to one of its addresses.
+    pub(super) fn proof(&self, certificate: &PeerCertificate) -> Proof {
+        let Some(certified) = &certificate.hosts else { return Proof::Unchecked };
+        let mut hosts = certified.clone();
+        let known = self.known.read();
+        let earlier = known.membership.earlier().iter().flat_map(Ensemble::servers);
+        for address in servers(&known.membership).chain(earlier).flat_map(|(_, server)| &server.addresses) {
+            let host = &address.host;
+            if !hosts.contains(host) && certified.addresses.iter().any(|ip| has_cached_address(host, *ip)) {
+                hosts.names.push(host.clone());
+            }
+        }
+        Proof::Hosts(Arc::new(hosts))
+    }
+
+    /// What the core makes of a server with this ID and this certificate, by the members that it has saved last.
+    pub(super) fn standing(&self, sid: Sid, certificate: &PeerCertificate) -> Standing {
+        let proof = self.proof(certificate);
+        proof.standing(sid, &self.known.read().membership)
     }
 
     /// The election addresses that other servers use for this server.

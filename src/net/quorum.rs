@@ -302,7 +302,7 @@ impl QuorumPort {
             let ended = async {
                 let socket = connect(&addresses, time_limit).await?;
                 SockRef::from(&socket).set_keepalive(config.keep_alive)?;
-                let mut stream = config.quorum_tls.connect(socket, &addresses).await?;
+                let (mut stream, certificate) = config.quorum_tls.connect(socket, &addresses).await?;
                 config.sasl.authenticate_to(&mut stream, &addresses, config.connect).await?;
                 inputs.send(Input::LeaderConnected(link));
                 let (reader, writer) = stream.into_split();
@@ -312,6 +312,7 @@ impl QuorumPort {
                 tokio::select! {
                     ended = receive_from_leader(reader, decoder, link, &inputs) => ended,
                     ended = task_sender.run(sending) => ended,
+                    revoked = config.quorum_tls.until_revoked(&certificate) => revoked,
                 }
             };
             match ended.await {

@@ -25,11 +25,23 @@ pub(crate) fn run(args: &AccessArgs) -> anyhow::Result<ExitCode> {
     let remote = args.connect.open()?;
     let overview = remote.overview()?;
     let (lists, is_complete) = remote.ask_members(&overview, None, &ListAccess {})?;
-    let entries = AccessList::merge(lists.into_iter().map(|(_, list)| list)).entries;
+    let mut lists: Vec<_> = lists.into_iter().map(|(id, list)| (id, Some(list))).collect();
+    for member in overview.members.iter().filter(|member| overview.belongs(member)) {
+        if !lists.iter().any(|(id, _)| *id == member.id) {
+            lists.push((member.id, None));
+        }
+    }
+    let AccessList { answers, entries, .. } = AccessList::merge(lists);
     let gaps = overview.gaps_in_enforcement();
     if remote.json {
-        print_text(&json_document(&serde_json::json!({ "entries": entries, "not_enforced": gaps }))?);
+        print_text(&json_document(
+            &serde_json::json!({ "answers": answers, "entries": entries, "not_enforced": gaps }),
+        )?);
     } else if !entries.is_empty() {
+        for answer in answers {
+            print_text(&format!("{}\n", Safe(&answer.text)));
+        }
+        print_text("\n");
         let mut rows = vec![COLUMNS.map(str::to_owned).to_vec()];
         rows.extend(entries.into_iter().map(cells));
         print_text(&align(&rows));

@@ -8,6 +8,7 @@ mod actions;
 #[cfg(target_os = "linux")]
 mod address_space;
 mod admin_http;
+mod admission;
 mod advisories;
 mod applications;
 mod backup;

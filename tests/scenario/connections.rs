@@ -3,7 +3,9 @@
 
 use bytes::{Bytes, BytesMut};
 use zkd_core::replication::peer::{Input, LearnerPort};
-use zkd_core::replication::zab::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Notification, Packet};
+use zkd_core::replication::zab::{
+    CertifiedHosts, FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Notification, Packet, Proof,
+};
 use zkd_core::wire::ids::{LinkId, Sid};
 
 use super::initial_files::TREE;
@@ -119,7 +121,7 @@ impl World {
             return;
         }
         match Notification::decode(&Bytes::copy_from_slice(&bytes[4..])) {
-            Ok(notification) => self.give(to, Input::Notified(Sid(from), notification)),
+            Ok(notification) => self.give(to, Input::Notified(Sid(from), notification, self.proof_of(from))),
             // As in `net::election`: the server ignores the message and keeps the connection.
             Err(error) => self.print(format!("{to} ignores what {from} says for elections: {error}")),
         }
@@ -153,12 +155,18 @@ impl World {
             to_leader: (FromLearnerDecoder::new(FIELD_BYTES_MAX), BytesMut::new()),
         });
         if is_server {
-            self.learner_connected(leader, leader_number, id);
+            self.learner_connected(leader, leader_number, id, self.proof_of(learner));
             if self.settings.is_at_home.get(&learner) == Some(&true) {
                 self.give(leader, Input::LearnerAtConfiguredAddress(leader_number));
             }
         }
         id
+    }
+
+    /// What the certificate of a server proves.
+    fn proof_of(&self, node: Node) -> Proof {
+        let Some(name) = self.settings.certificates.get(&node) else { return Proof::Unchecked };
+        Proof::Hosts(CertifiedHosts { names: vec![name.clone()], addresses: Vec::new() }.into())
     }
 
     /// The open connection between two servers, whichever of them leads.

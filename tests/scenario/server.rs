@@ -66,6 +66,8 @@ pub(crate) struct Settings {
     pub(crate) outside: BTreeMap<Node, &'static str>,
     /// Whether a server's connections come from the address in its entry.
     pub(crate) is_at_home: BTreeMap<Node, bool>,
+    /// The host in a server's certificate, if the others verify it.
+    pub(crate) certificates: BTreeMap<Node, String>,
 }
 
 impl Default for Settings {
@@ -99,6 +101,7 @@ impl Default for Settings {
             standalone_enabled: true,
             outside: BTreeMap::new(),
             is_at_home: BTreeMap::new(),
+            certificates: BTreeMap::new(),
         }
     }
 }

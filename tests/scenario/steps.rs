@@ -54,6 +54,7 @@
 //! N -> M vote LOOKING leader=3 zxid=0x… epoch=1 round=1 [version=] [config=] [bytes=]
 //! N -> M REQUEST createSession session=4 [timeout=1000]      a scripted learner has a new client
 //! N connects from home|elsewhere        whether N's next quorum connections come from its configured address; at first they do not
+//! N is certified for HOST              the others verify N's certificate from now on; its entry has the host hN
 //! N falls quiet                        a scripted peer stops answering pings
 //! ```
 
@@ -304,6 +305,10 @@ impl World {
             }
             [id, "connects", "from", place @ ("home" | "elsewhere")] => {
                 self.settings.is_at_home.insert(node(id)?, place == "home");
+                Ok(())
+            }
+            [id, "is", "certified", "for", host] => {
+                self.settings.certificates.insert(node(id)?, host.to_owned());
                 Ok(())
             }
             [id, "falls", "quiet"] => {

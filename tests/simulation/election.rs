@@ -1,7 +1,7 @@
 //! The election port: one connection to each other server, driven by the same `ElectionLink` as `net::election`.
 
 use zkd_core::replication::peer::Input;
-use zkd_core::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Notification, PeerFeatures};
+use zkd_core::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Notification, PeerFeatures, Proof};
 use zkd_core::time::Millis;
 use zkd_core::wire::ids::Sid;
 
@@ -106,7 +106,7 @@ impl World {
             notification.features = PeerFeatures::Apache;
         }
         self.election_peer(node, from).link.heard(Some(&notification));
-        self.give(node, Input::Notified(from, notification));
+        self.give(node, Input::Notified(from, notification, Proof::Unchecked));
     }
 
     pub(crate) fn election_lost(&mut self, conn: ConnId, end: usize) {

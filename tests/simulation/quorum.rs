@@ -1,7 +1,7 @@
 //! Connections to quorum ports.
 
 use zkd_core::replication::peer::Input;
-use zkd_core::replication::zab::{LeaderMessage, Packet};
+use zkd_core::replication::zab::{LeaderMessage, Packet, Proof};
 
 use super::network::ConnectionKind;
 use super::support::environment::{ConnId, Environment, LEADER_END, LEARNER_END};
@@ -13,7 +13,7 @@ impl World {
         let ConnectionKind::Quorum(leader_link, learner_link) = self.network.conns[conn].kind else { return };
         let ends = &self.network.conns[conn].ends;
         let (learner, leader) = (ends[LEARNER_END].node, ends[LEADER_END].node);
-        self.learner_connected(leader, learner_link, conn);
+        self.learner_connected(leader, learner_link, conn, Proof::Unchecked);
         self.leader_connected(learner, leader_link, conn);
     }
 

@@ -120,6 +120,9 @@ impl World {
 
     fn are_a_quorum(&self, survivors: &BTreeSet<usize>) -> bool {
         let votes = |sid| survivors.contains(&node_of(sid)) && self.can_vote(node_of(sid));
+        if survivors.iter().any(|node| self.awaits_newer_members(*node, survivors)) {
+            return false;
+        }
         let mut configurations = self.configurations_of(survivors.iter().copied());
         if self.plan.reconfigures {
             configurations.push(self.invariants.members.in_force.clone());
@@ -138,6 +141,14 @@ impl World {
             && has_kept_majority
             && !survivors.is_empty()
             && configurations.iter().all(|members| self.is_quorum(members, votes))
+    }
+
+    /// Files that were set back look edited. If they leave out most voters of the data, the server needs one that they name.
+    fn awaits_newer_members(&self, node: usize, survivors: &BTreeSet<usize>) -> bool {
+        let members = &self.servers[node].members;
+        let is_refusing = self.invariants.members.are_files_outdated && !members.can_reach_earlier_quorums();
+        let mut named = members.committed().voters().map(node_of);
+        is_refusing && !named.all(|other| survivors.contains(&other))
     }
 
     fn is_quorum(&self, members: &Ensemble, is_in: impl Fn(Sid) -> bool) -> bool {

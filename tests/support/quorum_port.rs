@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use zkd_core::database::tree::WalkProgress;
 use zkd_core::replication::peer::{Input, LearnerPort, SnapshotStart};
 use zkd_core::replication::zab::{
-    FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, SNAPSHOT_SIGNATURE, StreamError,
+    FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, Proof, SNAPSHOT_SIGNATURE, StreamError,
 };
 use zkd_core::time::Millis;
 use zkd_core::wire::ids::{LinkId, Sid, SnapshotId};
@@ -181,11 +181,11 @@ pub(crate) trait QuorumPortExecutor: Environment {
     }
 
     /// A learner has connected.
-    fn learner_connected(&mut self, node: Self::Node, link: LinkId, conn: ConnId) {
+    fn learner_connected(&mut self, node: Self::Node, link: LinkId, conn: ConnId, proof: Proof) {
         let stream = FromLearnerDecoder::new(FIELD_BYTES_MAX);
         let learner = LearnerLink { conn, stream, buffer: BytesMut::new(), waiting: VecDeque::new(), sending: None };
         self.quorum_port(node).learners.insert(link, learner);
-        self.give(node, Input::LearnerConnected(link));
+        self.give(node, Input::LearnerConnected(link, proof));
     }
 
     /// A learner's connection is gone.

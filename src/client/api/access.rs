@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::client::overview::server_names;
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(test, derive(ts_rs::TS))]
@@ -48,17 +50,102 @@ impl AccessEntry {
     }
 }
 
+/// What the list answers first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(crate) enum AccessQuestion {
+    Connect,
+    Write,
+    Download,
+    /// Whether servers follow that are not members.
+    Follow,
+}
+
+impl AccessQuestion {
+    const ALL: [Self; 4] = [Self::Connect, Self::Write, Self::Download, Self::Follow];
+
+    const fn text(self) -> &'static str {
+        match self {
+            Self::Connect => "Can anybody connect without a login?",
+            Self::Write => "Can anybody write without a login?",
+            Self::Download => "Can anybody download the database without a login?",
+            Self::Follow => "Do servers follow that are not members?",
+        }
+    }
+}
+
+/// One member's reason to answer a question with yes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(crate) struct Opening {
+    pub(crate) question: AccessQuestion,
+    /// It continues "The server".
+    pub(crate) reason: String,
+}
+
+/// The answer to a question for the whole ensemble.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(crate) struct AccessAnswer {
+    pub(crate) question: AccessQuestion,
+    /// `None` if no member says yes, and some have not told.
+    pub(crate) is_yes: Option<bool>,
+    /// The question, the answer and its reasons, for a person to read.
+    pub(crate) text: String,
+}
+
+impl AccessAnswer {
+    /// `members` has the ID of each member, and its openings if it has told them.
+    fn new(question: AccessQuestion, members: &[(Option<i64>, Option<&[Opening]>)]) -> Self {
+        let mut reasons = BTreeMap::<&str, Vec<i64>>::new();
+        for (id, openings) in members {
+            for opening in openings.unwrap_or_default().iter().filter(|opening| opening.question == question) {
+                reasons.entry(&opening.reason).or_default().extend(id);
+            }
+        }
+        let silent: Vec<_> = members.iter().filter(|(_, openings)| openings.is_none()).map(|(id, _)| *id).collect();
+        let (is_yes, word) = match (reasons.is_empty(), silent.is_empty()) {
+            (false, _) => (Some(true), "Yes"),
+            (true, true) => (Some(false), "No"),
+            (true, false) => (None, "Unknown"),
+        };
+        let mut text = format!("{} {word}.", question.text());
+        for (reason, ids) in reasons {
+            let place =
+                if ids.is_empty() { "The server".to_owned() } else { format!("On {}, zkd", server_names(&ids)) };
+            text += &format!(" {place} {reason}.");
+        }
+        if is_yes.is_none() {
+            let ids: Option<Vec<_>> = silent.into_iter().collect();
+            let names = ids.map_or_else(|| "a server".to_owned(), |ids| server_names(&ids));
+            text += &format!(" It was not checked on {names}.");
+        }
+        Self { question, is_yes, text }
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct AccessList {
+    /// Only in a merged list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) answers: Vec<AccessAnswer>,
+    /// Only in one member's list, from 0.6.0 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) openings: Option<Vec<Opening>>,
     pub(crate) entries: Vec<AccessEntry>,
 }
 
 impl AccessList {
-    /// Makes one sorted list of those of several members.
-    pub(crate) fn merge(lists: impl IntoIterator<Item = Self>) -> Self {
+    /// Makes one sorted list of those of all members. Each has its ID, and its list if it has responded.
+    pub(crate) fn merge(members: Vec<(Option<i64>, Option<Self>)>) -> Self {
+        let openings: Vec<_> =
+            members.iter().map(|(id, list)| (*id, list.as_ref().and_then(|list| list.openings.as_deref()))).collect();
+        let answers = AccessQuestion::ALL.map(|question| AccessAnswer::new(question, &openings)).into();
+        let lists = members.into_iter().filter_map(|(_, list)| list);
         let mut all = BTreeMap::<_, AccessEntry>::new();
-        for entry in lists.into_iter().flat_map(|list| list.entries) {
+        for entry in lists.flat_map(|list| list.entries) {
             let key = (entry.kind, entry.expires.clone(), entry.identity.clone(), entry.details.clone());
             match all.get_mut(&key) {
                 Some(known) => {
@@ -69,6 +156,23 @@ impl AccessList {
                 None => drop(all.insert(key, entry)),
             }
         }
-        Self { entries: all.into_values().collect() }
+        Self { answers, openings: None, entries: all.into_values().collect() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_open_member_makes_a_yes_and_only_all_closed_ones_make_a_no() {
+        let open = [Opening { question: AccessQuestion::Write, reason: "is open".to_owned() }];
+        let answer = |second: Option<&[Opening]>| {
+            let answer = AccessAnswer::new(AccessQuestion::Write, &[(Some(1), Some(&[])), (Some(2), second)]);
+            (answer.is_yes, answer.text.split_once("? ").expect("a question").1.to_owned())
+        };
+        assert_eq!(answer(Some(&open)), (Some(true), "Yes. On server 2, zkd is open.".to_owned()));
+        assert_eq!(answer(Some(&[])), (Some(false), "No.".to_owned()));
+        assert_eq!(answer(None), (None, "Unknown. It was not checked on server 2.".to_owned()));
     }
 }

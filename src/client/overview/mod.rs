@@ -83,6 +83,7 @@ impl Overview {
             following: voters.chain(observers()).chain(unlisted.map(|(sid, _)| sid)).collect(),
             observing: observers().collect(),
             states: infos().map(|(sid, info)| (sid, info.state())).collect(),
+            refused: infos().filter(|(_, info)| info.why_refused().is_some()).map(|(sid, _)| sid).collect(),
         }
     }
 
@@ -378,6 +379,12 @@ impl MemberInfo {
     #[must_use]
     pub fn zxid(&self) -> u64 {
         u64::from_str_radix(self.zxid.trim_start_matches("0x"), 16).unwrap_or_default()
+    }
+
+    /// The notice that the other members would refuse its certificate, if it has one.
+    #[must_use]
+    pub fn why_refused(&self) -> Option<&String> {
+        self.notices.iter().find(|notice| Warning::prevents_reconnection(notice))
     }
 
     /// The part that decides about its health.

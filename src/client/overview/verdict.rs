@@ -531,6 +531,8 @@ mod tests {
             (Warning::RefusesNewCertificate { reason: "wrong host".to_owned() }, Level::Degraded),
             (Warning::KeepsOldCertificate, Level::Degraded),
             (Warning::DistrustsOwnCertificate, Level::Degraded),
+            (Warning::RefusedByServers { reason: "expired".to_owned() }, Level::Degraded),
+            (Warning::RefusedByClients { reason: "expired".to_owned() }, Level::Degraded),
             (Warning::CertificateExpires { seconds_left: 60 }, Level::Healthy),
             (Warning::CannotSaveMembers { reason: "read-only".to_owned() }, Level::Healthy),
             (Warning::ReplicatesToNonMembers { learners: Vec::new() }, Level::Healthy),

@@ -157,6 +157,12 @@ impl TlsConfig {
         self.quorum || self.quorum_unification
     }
 
+    /// Whether every server that connects must present a trusted certificate.
+    #[must_use]
+    pub fn demands_certificates_of_servers(&self) -> bool {
+        self.quorum && !self.quorum_unification && self.quorum_settings.client_auth == ClientAuth::Need
+    }
+
     /// Checks for missing or conflicting settings.
     pub(super) fn check(&self) -> Result<(), String> {
         if self.client_host.is_some() && self.client_port.is_none() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
@@ -72,15 +72,36 @@ pub struct ConnectedLearner {
     pub address: IpAddr,
 }
 
+/// A connected learner's entry in [`ConnectedLearners`].
+#[derive(Debug)]
+pub struct ListedLearner {
+    learner: ConnectedLearner,
+    is_other_host: AtomicBool,
+}
+
+impl ListedLearner {
+    /// The id that it has told.
+    #[must_use]
+    pub const fn sid(&self) -> Option<Sid> {
+        self.learner.sid
+    }
+
+    /// Notes whether its certificate shows that it is not the host in the entry with its id.
+    pub fn set_other_host(&self, is_other_host: bool) {
+        self.is_other_host.store(is_other_host, Relaxed);
+    }
+}
+
 /// The learners that are connected now, members or not.
 #[derive(Debug, Default)]
-pub struct ConnectedLearners(Mutex<Vec<Weak<ConnectedLearner>>>);
+pub struct ConnectedLearners(Mutex<Vec<Weak<ListedLearner>>>);
 
 impl ConnectedLearners {
     /// Lists a learner until the result is dropped.
     #[must_use]
-    pub fn add(&self, learner: ConnectedLearner) -> Arc<ConnectedLearner> {
-        let listed = Arc::new(learner);
+    pub fn add(&self, sid: Option<Sid>, address: IpAddr) -> Arc<ListedLearner> {
+        let learner = ConnectedLearner { sid, address };
+        let listed = Arc::new(ListedLearner { learner, is_other_host: AtomicBool::new(false) });
         let mut all = self.0.lock();
         all.retain(|other| other.strong_count() > 0);
         all.push(Arc::downgrade(&listed));
@@ -88,9 +109,10 @@ impl ConnectedLearners {
     }
 
     /// What `zkd status` says about those that are not members.
-    pub fn notice(&self, is_member: impl Fn(Sid) -> bool) -> Option<Warning> {
-        let mut learners: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).map(|learner| *learner).collect();
-        learners.retain(|learner| !learner.sid.is_some_and(&is_member));
+    pub fn notice(&self, has_entry: impl Fn(Sid) -> bool) -> Option<Warning> {
+        let mut listed: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
+        listed.retain(|one| one.is_other_host.load(Relaxed) || !one.sid().is_some_and(&has_entry));
+        let learners: Vec<_> = listed.iter().map(|one| one.learner).collect();
         if learners.is_empty() { None } else { Some(Warning::ReplicatesToNonMembers { learners }) }
     }
 }

@@ -33,7 +33,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 pub use disk_space::DiskSpaceMetrics;
 pub use files::{FileMetrics, UnsavedMembers};
-pub use learners::{ConnectedLearner, ConnectedLearners, LearnerMetrics, LearnersMetrics, ObserverConnection};
+pub use learners::{
+    ConnectedLearner, ConnectedLearners, LearnerMetrics, LearnersMetrics, ListedLearner, ObserverConnection,
+};
 pub use namespaces::{CachedNamespace, Namespace, Namespaces, namespace_of};
 pub use number::{format_java_double, format_java_rounded, round_to_4_decimals};
 pub use overload::{ClientLimit, MemoryUsage, OverloadMetrics};

@@ -12,6 +12,9 @@ const PATH_CHARS_MAX: usize = 200;
 /// How many learners a text names.
 const NAMED_LEARNERS_MAX: usize = 5;
 
+/// How the text of [`Warning::RefusedByServers`] begins.
+const CANNOT_RECONNECT: &str = "cannot reconnect to the other servers, because they refuse its certificate";
+
 /// What `zkd status` and the console say about a server. Sizes are in bytes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the texts below describe them")]
@@ -38,6 +41,9 @@ pub enum Warning {
     KeepsOldCertificate,
     RefusesNewCertificate { reason: String },
     DistrustsOwnCertificate,
+    RefusedByServers { reason: String },
+    RefusedByClients { reason: String },
+    RevokedCertificate,
     DamagedSettings { trust: SettingsTrust },
     IgnoresSettings { protections: BTreeSet<ProtectionKind> },
     KeptProtections { protections: BTreeSet<ProtectionKind> },
@@ -58,6 +64,12 @@ impl Warning {
             "refuses writes of an application ",
         ];
         STARTS.iter().any(|start| text.starts_with(start))
+    }
+
+    /// Whether the warning with this [`text`](Self::text) says that a member is lost once its present connections end.
+    #[must_use]
+    pub fn prevents_reconnection(text: &str) -> bool {
+        text.starts_with(CANNOT_RECONNECT)
     }
 
     /// A text that continues "Server 1". It names only the znodes for which `may_name` is true.
@@ -162,6 +174,9 @@ impl Warning {
             Self::DistrustsOwnCertificate => {
                 "no longer trusts its own certificate, so the next election may fail: correct its ssl.quorum trust stores".into()
             }
+            Self::RefusedByServers { reason } => format!("{CANNOT_RECONNECT} ({reason})"),
+            Self::RefusedByClients { reason } => format!("has a certificate that clients refuse ({reason})"),
+            Self::RevokedCertificate => "has a revoked certificate: give it a new one".into(),
             Self::RefusesNewCertificate { reason } => {
                 format!("does not use its new certificate, but would after a restart ({reason})")
             }

@@ -147,6 +147,8 @@ pub struct Liveness {
     pub observing: BTreeSet<Sid>,
     /// The servers that have responded.
     pub states: BTreeMap<Sid, MemberState>,
+    /// Those of them whose certificates the others would refuse. They drop out at the next election.
+    pub refused: BTreeSet<Sid>,
 }
 
 /// Why a member must not be stopped.
@@ -179,8 +181,8 @@ impl Liveness {
 
     /// Checks that the ensemble and the clients can do without a member.
     pub fn may_stop(&self, membership: &Membership, member: Sid) -> Result<(), StopObjection> {
-        failures_tolerated(membership.configurations(), |sid| sid != member && self.stays(sid))
-            .ok_or(StopObjection::Quorum)?;
+        let remains = |sid| sid != member && self.stays(sid) && !self.refused.contains(&sid);
+        failures_tolerated(membership.configurations(), remains).ok_or(StopObjection::Quorum)?;
         // With `leaderServes=no`, the next leader closes the connections of its own clients as well.
         let next_refuses = self.states.get(&member).is_some_and(|state| state.mode == Mode::Leader && !state.serves);
         self.destinations(member).nth(next_refuses.into()).map(drop).ok_or(StopObjection::Clients)

@@ -121,6 +121,7 @@ mod tests {
                 following: [Sid(1), Sid(2)].into(),
                 observing: is_observing.then_some(Sid(2)).into_iter().collect(),
                 states: [(Sid(1), state(Mode::Leader, 9)), (Sid(2), state(mode, zxid))].into(),
+                ..Liveness::default()
             }
         };
         let (one, ready) = (Ensemble::parse("server.1=a:1:2").unwrap(), live(Mode::Observer, 9, true));

@@ -69,7 +69,7 @@ async fn reachable(inputs: &mut UnboundedReceiver<Input>, wanted: bool) {
 async fn received_round(inputs: &mut UnboundedReceiver<Input>) -> i64 {
     loop {
         match inputs.recv().await {
-            Some(Input::Notified(_, notification)) => return notification.vote.round,
+            Some(Input::Notified(_, notification, _)) => return notification.vote.round,
             Some(_) => {}
             None => panic!("the port has ended"),
         }

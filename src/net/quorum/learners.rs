@@ -15,12 +15,12 @@ use super::sender::send_all;
 use super::signs_of_life::SharedSender;
 use super::{KnownLearner, Learners, Link, QuorumPortConfig};
 use crate::database::pipeline::SharedDatabase;
-use crate::metrics::{BasicSummary, ConnectedLearner, LearnerMetrics, Metrics, ObserverConnection};
+use crate::metrics::{BasicSummary, LearnerMetrics, ListedLearner, Metrics, ObserverConnection};
 use crate::net::PeerInputSink;
 use crate::net::ensemble_addresses::EnsembleAddresses;
 use crate::replication::peer::Input;
-use crate::replication::zab::{FromLearnerDecoder, LearnerInfo, Packet};
-use crate::security::tls::Stream;
+use crate::replication::zab::{FromLearnerDecoder, LearnerInfo, Packet, Proof, Standing};
+use crate::security::tls::{PeerCertificate, Stream};
 use crate::security::wall_clock;
 use crate::sockets::listen::listen_for_servers;
 use crate::wire::ids::{LinkId, Sid};
@@ -29,6 +29,10 @@ use crate::wire::ids::{LinkId, Sid};
 const RETRY: Duration = Duration::from_millis(50);
 /// After n failed attempts to listen, zkd waits n times [`RETRY`], but never more than this many times.
 const BIND_SLOWDOWN_MAX: u32 = 20;
+
+/// How often it is checked what a learner's certificate proves. A reconfiguration may be waiting for one that is not a member yet.
+const PROOF_INTERVAL: Duration = Duration::from_millis(100);
+const MEMBERS_PROOF_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the connections of all learners share.
 pub(super) struct LearnerAcceptor {
@@ -79,10 +83,11 @@ impl LearnerAcceptor {
         let task = tokio::spawn(async move {
             let Self { config, addresses, database, inputs, learners, metrics } = &*acceptor;
             // `authenticate` has logged the reason.
-            let Ok((stream, received)) = acceptor.authenticate(socket).await else {
+            let Ok(Authenticated { stream, certificate, received }) = acceptor.authenticate(socket).await else {
                 learners.links.lock().remove(&link);
                 return;
             };
+            let proof = addresses.proof(&certificate);
             {
                 // `QuorumPort::listen` closes all connections under this lock. So either it has removed this one before, or it
                 // will close it after the event loop knows it.
@@ -90,7 +95,7 @@ impl LearnerAcceptor {
                 if !links.contains_key(&link) {
                     return;
                 }
-                inputs.send(Input::LearnerConnected(link));
+                inputs.send(Input::LearnerConnected(link, proof.clone()));
             }
             let certified_hosts = stream.certified_hosts();
             // `zkd status` shows the learner for as long as this task holds its entry.
@@ -101,9 +106,7 @@ impl LearnerAcceptor {
                     warn_if_unknown(info, from, certified_hosts.as_deref(), addresses);
                     let sid = info.sid.and_then(Sid::new);
                     sid.map(|sid| addresses.admit(sid)).transpose()?;
-                    listed.get_or_init(|| {
-                        metrics.connected_learners.add(ConnectedLearner { sid, address: from.ip().to_canonical() })
-                    });
+                    listed.get_or_init(|| metrics.connected_learners.add(sid, from.ip().to_canonical()));
                     if sid.is_some_and(|sid| addresses.is_configured_at(sid, from.ip())) {
                         inputs.send(Input::LearnerAtConfiguredAddress(link));
                     }
@@ -130,6 +133,8 @@ impl LearnerAcceptor {
             let ended = tokio::select! {
                 ended = receive_from_learner(reader, &received, decoder, on_packet, link, inputs) => ended,
                 ended = task_sender.run(sending) => ended,
+                revoked = config.quorum_tls.until_revoked(&certificate) => revoked,
+                never = acceptor.watch_proof(link, &certificate, proof, &listed) => never,
             };
             match ended {
                 Err(error) if known.get().is_some() && is_unreadable(&error) => {
@@ -147,13 +152,47 @@ impl LearnerAcceptor {
         links.insert(link, Link { queue, unsent, learner, known, socket: to_reset, sender, task });
     }
 
-    /// Performs the TLS handshake and SASL authentication, as configured. Returns the connection and any bytes that the learner
-    /// sent in place of a SASL packet.
-    async fn authenticate(&self, socket: TcpStream) -> io::Result<(Stream, Vec<u8>)> {
-        let mut stream = self.config.quorum_tls.accept(socket, self.addresses.hosts()).await?;
+    /// Performs the TLS handshake and SASL authentication, as configured.
+    async fn authenticate(&self, socket: TcpStream) -> io::Result<Authenticated> {
+        let (mut stream, certificate) = self.config.quorum_tls.accept(socket, self.addresses.hosts()).await?;
         let received = self.config.sasl.accept(&mut stream, &self.addresses, self.config.connect).await?;
-        Ok((stream, received))
+        Ok(Authenticated { stream, certificate, received })
     }
+
+    /// Tells the event loop and `zkd status` when a learner's certificate proves other hosts. That depends on the names in the
+    /// entries, and on their addresses.
+    async fn watch_proof(
+        &self,
+        link: LinkId,
+        certificate: &PeerCertificate,
+        mut told: Proof,
+        listed: &OnceLock<Arc<ListedLearner>>,
+    ) -> io::Result<()> {
+        if told == Proof::Unchecked {
+            return std::future::pending().await;
+        }
+        let mut interval = PROOF_INTERVAL;
+        loop {
+            tokio::time::sleep(interval).await;
+            let proof = self.addresses.proof(certificate);
+            if proof != told {
+                self.inputs.send(Input::LearnerProved(link, proof.clone()));
+                told = proof;
+            }
+            let Some(listed) = listed.get() else { continue };
+            let standing = listed.sid().map(|sid| self.addresses.standing(sid, certificate));
+            listed.set_other_host(standing == Some(Standing::OtherHost));
+            interval = if standing == Some(Standing::Member) { MEMBERS_PROOF_INTERVAL } else { PROOF_INTERVAL };
+        }
+    }
+}
+
+/// A learner's connection after the handshakes.
+struct Authenticated {
+    stream: Stream,
+    certificate: PeerCertificate,
+    /// Any bytes that the learner has sent in place of a SASL packet.
+    received: Vec<u8>,
 }
 
 /// Listens on `address`, and retries until that succeeds.

@@ -7,6 +7,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate, X509Name};
 
 use crate::config::{ClientIdentity, java_attribute};
+use crate::replication::zab::CertifiedHosts;
 use crate::wire::text::is_harmful;
 
 /// The kinds of attribute values that are text.
@@ -141,26 +142,21 @@ fn attribute(oid: &str, value: &Any<'_>) -> Option<String> {
     java_attribute(oid, TEXTS.contains(&value.tag()).then(|| value.as_bytes()), || value.to_der_vec().ok())
 }
 
-/// Whether the certificate is valid for `host`, a name or an address. The subject alternative names decide. The common name is
-/// used only if there are none (SC-08).
-pub(super) fn is_for_host(certificate: &[u8], host: &str) -> bool {
-    let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return false };
-    let host = host.trim_matches(['[', ']']);
+/// The hosts for which a certificate is valid. The subject alternative names decide. The common name is used only if there are
+/// none (SC-08).
+pub(super) fn certified_hosts(certificate: &[u8]) -> CertifiedHosts {
+    let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return CertifiedHosts::default() };
     let (mut names, mut addresses) = alternative_hosts(&certificate);
     if let Some(name) = common_name(certificate.subject()).filter(|_| !has_alternative_hosts(&certificate)) {
         names.push(name);
         addresses.extend(name.parse::<IpAddr>());
     }
-    match host.parse::<IpAddr>() {
-        Ok(address) => addresses.iter().any(|ours| ours.to_canonical() == address.to_canonical()),
-        Err(_) => names.iter().any(|name| matches(name, host) || matches(name, without_final_dot(host))),
-    }
+    CertifiedHosts { names: names.into_iter().map(str::to_owned).collect(), addresses }
 }
 
-/// A final dot only tells the resolver not to try its search domains. The name is the same. Names in
-/// certificates have no such dot (RFC 5280), and ignoring one there would evade name constraints on the common name.
-fn without_final_dot(name: &str) -> &str {
-    name.strip_suffix('.').unwrap_or(name)
+/// Whether the certificate is valid for `host`, a name or an address.
+pub(super) fn is_for_host(certificate: &[u8], host: &str) -> bool {
+    certified_hosts(certificate).contains(host)
 }
 
 /// The DNS names among the subject alternative names, without wildcards.
@@ -218,17 +214,6 @@ pub(super) fn common_name<'n>(subject: &'n X509Name<'_>) -> Option<&'n str> {
 pub(super) fn ip(bytes: &[u8]) -> Option<IpAddr> {
     let four = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
     four.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
-}
-
-/// Whether `host` matches `pattern`, in which one `*` stands for any characters but dots.
-pub(super) fn matches(pattern: &str, host: &str) -> bool {
-    let Some((before, after)) = pattern.split_once('*') else { return pattern.eq_ignore_ascii_case(host) };
-    let parts = host
-        .split_at_checked(before.len())
-        .and_then(|(front, rest)| Some((front, rest.split_at_checked(rest.len().checked_sub(after.len())?)?)));
-    parts.is_some_and(|(front, (middle, end))| {
-        front.eq_ignore_ascii_case(before) && end.eq_ignore_ascii_case(after) && !middle.contains('.')
-    })
 }
 
 #[cfg(test)]

@@ -15,9 +15,11 @@ mod key_selection;
 mod key_stores;
 mod own_certificates;
 mod p521;
+mod peer_certificate;
 mod quorum_tls;
 mod renewal;
 mod revocation;
+mod self_check;
 mod stream;
 mod tls_mode;
 mod verifier;
@@ -37,6 +39,8 @@ use self::config::{Configs, OutgoingConfig};
 pub use self::handshake_errors::explain_for_user;
 pub(crate) use self::handshake_errors::{certificate_fault, explain_for_client, is_refusal};
 pub use self::own_certificates::{OwnCertificate, own_certificate_problems, own_host_problem};
+use self::peer_certificate::MemberIdentities;
+pub(crate) use self::peer_certificate::PeerCertificate;
 pub use self::quorum_tls::QuorumTls;
 use self::renewal::Objection;
 pub use self::renewal::PeerDemands;
@@ -49,6 +53,7 @@ use self::verifier::CertificateVerifier;
 use super::watched_files::WatchedFiles;
 use crate::config::{ClientAuth, ClientIdentity, ConfiguredFile, TlsSettings};
 use crate::metrics::Warning;
+use crate::wire::ids::Sid;
 
 /// How long before a certificate's expiry operators are told, seconds.
 pub(crate) const EXPIRY_NOTICE_S: i64 = 30 * 86_400;
@@ -91,8 +96,18 @@ pub struct Tls {
     trusted_itself: bool,
     /// Whether changed files have ended that. Open connections go on, so it would show only at the next election.
     distrusts_itself: AtomicBool,
+    /// Why a new handshake would refuse the certificates in use.
+    refused: RwLock<Option<Warning>>,
     /// `None` if revoked certificates are accepted.
     revocation: Option<RevocationChecks>,
+    members: MemberIdentities,
+}
+
+/// What is done with changed files that are valid.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ChangedFiles {
+    Use,
+    Check,
 }
 
 /// Which connections the keys are used for.
@@ -167,7 +182,9 @@ impl Tls {
             unused: RwLock::default(),
             trusted_itself: purpose == Purpose::Servers && own_certificates::trusts_itself(settings),
             distrusts_itself: AtomicBool::new(false),
+            refused: RwLock::default(),
             revocation,
+            members: MemberIdentities::default(),
         })
     }
 
@@ -184,12 +201,23 @@ impl Tls {
         keys.chains().filter_map(|chain| OwnCertificate::read(chain.first()?, kind)).collect()
     }
 
+    /// Whether these are the keys for other servers.
+    pub(crate) fn is_for_servers(&self) -> bool {
+        self.purpose == Purpose::Servers
+    }
+
+    /// The x509 ID with which a member has last connected since this server's start.
+    pub(crate) fn identity_of(&self, member: Sid) -> Option<String> {
+        self.members.of(member)
+    }
+
     /// What operators should know at this time, in seconds since 1970.
     #[must_use]
     pub fn notices(&self, now_s: i64) -> Vec<Warning> {
         let left = self.expiry_s().map(|end| end - now_s).filter(|left| *left < EXPIRY_NOTICE_S);
         left.map(|seconds_left| Warning::CertificateExpires { seconds_left })
             .into_iter()
+            .chain(self.refused.read().clone())
             .chain(self.unused.read().clone())
             .chain(self.distrusts_itself.load(Relaxed).then_some(Warning::DistrustsOwnCertificate))
             .collect()
@@ -198,6 +226,15 @@ impl Tls {
     /// Reads the files again if they have changed. New handshakes use the new contents. While those cannot be used, the old ones
     /// stay in use, and each call tries again.
     pub fn reload(&self, peers: &PeerDemands) {
+        self.read_changed_files(peers, ChangedFiles::Use);
+    }
+
+    /// Like [`Self::reload`], but it only finds out whether a restart could use the changed files.
+    pub fn check_changed_files(&self, peers: &PeerDemands) {
+        self.read_changed_files(peers, ChangedFiles::Check);
+    }
+
+    fn read_changed_files(&self, peers: &PeerDemands, action: ChangedFiles) {
         let mut warning = Warning::KeepsOldCertificate;
         let reloaded = self.files.reload(|| {
             let configs = Configs::load(&self.settings, self.purpose).map_err(|error| error.to_string())?;
@@ -206,8 +243,10 @@ impl Tls {
                 warning = Warning::RefusesNewCertificate { reason: reason.clone() };
                 return Err(TlsError::new(file, reason).to_string());
             }
-            key_stores::log_warnings(&configs.warnings);
-            *self.current.write() = configs;
+            if action == ChangedFiles::Use {
+                key_stores::log_warnings(&configs.warnings);
+                *self.current.write() = configs;
+            }
             self.distrusts_itself
                 .store(self.trusted_itself && !own_certificates::trusts_itself(&self.settings), Relaxed);
             Ok(())
@@ -223,6 +262,9 @@ impl Tls {
         };
         match reloaded {
             None => {}
+            Some(Ok(())) if action == ChangedFiles::Check => {
+                tracing::info!("the keys or certificates for {purpose} have changed; a restart will use them");
+            }
             Some(Ok(())) => tracing::info!("new TLS connections of {purpose} use the changed keys and certificates"),
             Some(Err(error)) => tracing::warn!(
                 %error,

@@ -45,14 +45,14 @@ async fn handshake(server: &QuorumTls, client: &QuorumTls, hosts: &[&str]) -> (i
     let members = hosts.iter().map(|host| (*host).to_owned()).collect();
     let accepted = async {
         let (socket, _) = listener.accept().await?;
-        let mut stream = server.accept(socket, members).await?;
+        let (mut stream, _) = server.accept(socket, members).await?;
         stream.write_all(b"hello").await?;
         stream.flush().await?;
         Ok(stream)
     };
     let connected = async {
         let socket = TcpStream::connect(address).await?;
-        let mut stream = client.connect(socket, &addresses).await?;
+        let (mut stream, _) = client.connect(socket, &addresses).await?;
         let mut word = [0; 5];
         stream.read_exact(&mut word).await?;
         assert_eq!(&word, b"hello");
@@ -276,7 +276,7 @@ fn a_unified_port_tells_tls_from_plaintext() {
             match sent {
                 Some(sent) => {
                     let mut word = [0; 5];
-                    let mut stream = accepted.expect("accepts");
+                    let (mut stream, _) = accepted.expect("accepts");
                     stream.read_exact(&mut word).await.expect("reads");
                     assert!(!stream.is_secure() && &word == sent);
                 }

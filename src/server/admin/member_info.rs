@@ -54,16 +54,21 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         zxid: end.zxid.to_string(),
         is_overdue: end.is_overdue(wall),
     });
-    let is_member = |sid| role_status.membership.as_ref().is_some_and(|members| members.server(sid).is_some());
     let mut notices: Vec<_> = view.certificates.iter().flat_map(|tls| tls.notices(wall.unix_seconds())).collect();
     notices.extend(view.metrics.files.notice());
-    notices.extend(view.metrics.connected_learners.notice(is_member));
+    notices.extend(non_members(view));
     if view.settings.get().unknown_security_keys().next().is_some() {
         notices.push(Warning::IgnoresSecurityKey);
     }
     let lacks_inodes = *view.metrics.disk_space.last_inodes.lock() == Some(0);
     let sharing = view.metrics.settings.health.lock().clone();
-    let identity_kind = view.database.read().auth().x509_identity;
+    let auth = Arc::clone(view.database.read().auth());
+    // A set, because several ports often have the same certificate.
+    let certificates: BTreeSet<_> =
+        view.certificates.iter().flat_map(|tls| tls.outgoing_certificates(auth.x509_identity)).collect();
+    if certificates.iter().any(|own| auth.is_revoked(&own.id, own.not_before)) {
+        notices.push(Warning::RevokedCertificate);
+    }
     MemberInfo {
         ensemble_id: role_status.ensemble_id.map(|id| id.to_string()),
         shared_settings: sharing
@@ -72,8 +77,7 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         protections: Some(sharing.protections.iter().map(|protection| protection.name().to_owned()).collect()),
         unenforced: sharing.warnings().iter().map(|warning| warning.text(|_| false)).collect(),
         host_socket: view.info.admin_url.as_ref().and_then(|url| Some(url.host_socket.as_ref()?.name.clone())),
-        // Sets, because several ports often have the same certificate.
-        certificates: view.certificates.iter().flat_map(|tls| tls.outgoing_certificates(identity_kind)).collect(),
+        certificates,
         notices: notices.iter().map(|notice| notice.text(|_| false)).collect::<BTreeSet<_>>(),
         settings: owned(&view.settings.get().settings_to_match()),
         secrets: BTreeMap::new(),
@@ -112,6 +116,13 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         survives_failure: ensemble.is_some() && role_status.failures_tolerated() != Some(0),
         quorum: role_status.quorum().iter().map(|sid| sid.0).collect(),
     }
+}
+
+/// The servers that learn from this one, and are not members.
+pub(super) fn non_members(view: &ServerView) -> Option<Warning> {
+    let role_status = Arc::clone(&view.role_status.read());
+    let has_entry = |sid| role_status.membership.as_ref().is_some_and(|members| members.server(sid).is_some());
+    view.metrics.connected_learners.notice(has_entry)
 }
 
 /// Tells the other members this server's ports, its priority, and whether it is drained. Call it after each change of these.

@@ -31,6 +31,9 @@ pub(super) struct RevokeArgs {
     /// Keep the certificate that was issued last, and refuse only those before it.
     #[arg(long)]
     older: bool,
+    /// The identity is that of a removed or replaced server. If its successor has the same one, only earlier certificates are refused.
+    #[arg(long, conflicts_with = "older")]
+    former_member: bool,
     /// Proceed even if a member is down, this is the last operator or a member, no connected client has the given identity, or other
     /// clients have the same identity and are locked out too.
     #[arg(long)]
@@ -56,6 +59,8 @@ impl RevokeArgs {
 
 pub(super) fn run(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCode> {
     match args.name.strip_prefix("x509:") {
+        Some(_) if args.former_member => revoke_former_member(directory, args),
+        None if args.former_member => bail!("--former-member needs an identity, such as x509:CN=server-3,OU=servers"),
         Some(_) => revoke_identity(directory, args),
         None => revoke_client(directory, args),
     }
@@ -85,6 +90,48 @@ fn revoke_identity(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCo
         );
     }
     let result = store(&remote, &name, &revoked, &summary, args.store_options())?;
+    remote.finish(&result)
+}
+
+/// Refuses what a server that has left can have: any certificate of its identity, up to that of its successor.
+fn revoke_former_member(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCode> {
+    let now = Timestamp::from_second(Timestamp::now().as_second())?;
+    let revoked = RevokedIdentity::from_text(&format!("{now} for {}", args.name));
+    let mut revoked = revoked.context("expected an identity as `zkd member remove` prints it")?;
+    let remote = connect_as_operator(directory, &args.connect)?;
+    let overview = remote.overview()?;
+    let mut users = Vec::new();
+    for member in overview.members.iter().filter(|member| overview.belongs(member)) {
+        let certificates = member.info.iter().flat_map(|info| &info.certificates);
+        let valid_from = certificates.filter(|own| own.id == revoked.id).map(|own| own.not_before).min();
+        users.extend(valid_from.map(|valid_from| (member.name(), valid_from)));
+    }
+    let id = &revoked.id;
+    let summary = match &users[..] {
+        [] => {
+            // `zkd cert` backdates, so this spares a certificate that it issues later for a server with the same ID.
+            if id.starts_with("CN=server-") && id.ends_with(",OU=servers") {
+                revoked.until -= CLOCK_SKEW_S;
+            }
+            format!(
+                "all certificates of {id} that are valid from {} or earlier",
+                Timestamp::from_second(revoked.until)?
+            )
+        }
+        [(member, valid_from)] => {
+            revoked.until = valid_from - 1;
+            format!(
+                "the certificates of {id} that are valid from before {}. {member} is a member and has this identity, so its \
+                 certificate stays valid; if that is the host to lock out, remove or replace it first, and repeat this",
+                Timestamp::from_second(*valid_from)?
+            )
+        }
+        [(first, _), (second, _), ..] => bail!(
+            "{first} and {second} have this identity too, so the former member's certificate cannot be told from theirs. Block \
+             its host with a firewall, or renew theirs and then revoke the old one with `zkd config set revokedClient.NAME`"
+        ),
+    };
+    let result = store(&remote, &key_name(&revoked.id), &revoked, &summary, args.store_options())?;
     remote.finish(&result)
 }
 

@@ -98,7 +98,10 @@ impl Server {
 
     /// Replaces zoo.cfg, for the next start.
     pub(crate) fn configure(&self, lines: &str) {
-        assert!(!lines.contains("sslQuorum"), "a member with TLS needs a host of its own: use Server::with_quorum_tls");
+        assert!(
+            !lines.contains("sslQuorum="),
+            "a member with TLS needs a host of its own: use Server::with_quorum_tls"
+        );
         let mut text = format!("dataDir={}\n", self.data_dir().display());
         if self.host.is_some() {
             writeln!(text, "sslQuorum=true\n{}", self.stores("ssl.quorum")).expect("a string");

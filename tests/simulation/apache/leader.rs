@@ -98,7 +98,7 @@ impl ApacheLeader {
     pub(super) fn handle(&mut self, state: &mut ApacheState, input: Input) -> RoleResult {
         let heard_at = state.now.instant;
         match input {
-            Input::LearnerConnected(link) => {
+            Input::LearnerConnected(link, _) => {
                 let (step, unacknowledged) = (HandlerStep::Connected, BTreeMap::new());
                 self.handlers
                     .insert(link, ApacheHandler { sid: None, is_observer: false, step, heard_at, unacknowledged });

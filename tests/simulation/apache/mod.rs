@@ -59,7 +59,7 @@ impl ApacheMember {
         let state = &mut self.state;
         state.note_disk(&input);
         let upstream = match (input, &mut self.role) {
-            (Input::Notified(from, notification), _) => {
+            (Input::Notified(from, notification, _), _) => {
                 self.election.receive(state, from, notification.state, notification.vote);
                 Vec::new()
             }

@@ -76,7 +76,7 @@ impl Environment for Site {
     }
 
     fn notify(&mut self, host: HostId, to: Sid, notification: &Notification) {
-        self.drive_link(host, to, |link| link.notify(notification));
+        self.send_notification(host, to, notification);
     }
 
     fn dial(&mut self, host: HostId, link: LinkId, to: Sid, _port: LearnerPort, _timeout: Millis) {

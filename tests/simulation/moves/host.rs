@@ -278,6 +278,8 @@ impl Site {
                 return;
             }
         }
+        let status = Arc::clone(&self.process(host).status);
+        self.check_voters(host, &status);
         self.serve_clients(host);
         // `committedZxid` is always a little behind.
         if self.one_in(4) {

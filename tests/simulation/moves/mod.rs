@@ -3,6 +3,7 @@
 //! Unlike the servers of a `World`, these hosts have addresses and configuration files, and any of them can have any ID and any
 //! data. `operator.rs` draws the moves, `remedies.rs` does what refusals say, and `promises.rs` has the invariants.
 
+mod certificates;
 mod clients;
 mod entries;
 mod environment;
@@ -20,6 +21,7 @@ use std::collections::BTreeSet;
 
 use zkd_core::time::{Instant, Now, WallTime};
 
+use self::certificates::Certificates;
 use self::entries::{Address, Entries};
 use self::host::{Host, HostId};
 use self::network::{Connection, Dial};
@@ -115,7 +117,7 @@ impl Site {
     pub(crate) fn new(seed: u64, tracing: bool) -> Self {
         let mut random = fastrand::Rng::with_seed(seed.rotate_left(32) ^ 0x6d6f_7665);
         Self {
-            plan: SitePlan::draw(&mut random),
+            plan: SitePlan::draw(&mut random, Certificates::of_seed(seed)),
             now: 0,
             random,
             schedule: Schedule::default(),

@@ -158,7 +158,7 @@ impl Site {
                 let leaders_link = process.quorum_port.next_link();
                 let conn = self.open([(dial.from, Use::Quorum(link)), (target, Use::Quorum(leaders_link))]);
                 self.note_learner(target, dial.from);
-                self.learner_connected(target, leaders_link, conn);
+                self.learner_connected(target, leaders_link, conn, self.proof_of(dial.from));
                 self.leader_connected(dial.from, link, conn);
             }
             (_, _) => self.dial_failed(dial),
@@ -193,6 +193,25 @@ impl Site {
             self.peer(target, caller).announced = own_entry.unwrap_or(Some(self.hosts[dial.from].address));
             self.drive_link(target, caller, ElectionLink::require);
         }
+    }
+
+    /// Queues a notification. If another host is connected under that ID, the right one is called too.
+    pub(super) fn send_notification(&mut self, host: HostId, to: Sid, notification: &Notification) {
+        self.drive_link(host, to, |link| link.notify(notification));
+        let Some((conn, end)) = self.peer(host, to).conn else { return };
+        let connected = self.conns[conn].ends[1 - end].host;
+        if self.hosts[connected].id == to && self.is_impostor(host, connected) {
+            self.drive_link(host, to, ElectionLink::require_another);
+        }
+    }
+
+    /// The hosts with an ID that are connected to a leader's quorum port. `None` for one that has left unnoticed, and may have
+    /// changed since.
+    pub(super) fn learners_of(&self, leader: HostId, sid: Sid) -> impl Iterator<Item = Option<HostId>> {
+        let is_served = move |end: &End| end.host == leader && end.is_open && matches!(end.used_as, Use::Quorum(_));
+        let served = self.conns.iter().filter(move |conn| is_served(&conn.ends[LEADER_END]));
+        let learners = served.map(|conn| &conn.ends[LEARNER_END]).map(|end| end.is_open.then_some(end.host));
+        learners.filter(move |host| host.is_none_or(|host| self.hosts[host].id == sid))
     }
 
     /// Whether the caller's ID is connected from its configured address, and the caller has another.
@@ -297,7 +316,7 @@ impl Site {
                 if !self.plan.has_nat && self.configured(host, from).contains(&self.hosts[sender].address) {
                     self.give(host, Input::ElectionAtConfiguredAddress(from));
                 }
-                self.give(host, Input::Notified(from, notification));
+                self.give(host, Input::Notified(from, notification, self.proof_of(sender)));
             }
             Use::Quorum(link) if end == LEADER_END => {
                 if let Some(packets) = self.quorum_port(host).packets(link, bytes) {

@@ -1,5 +1,6 @@
 //! The plan of a run, drawn from its seed. Each run has only some kinds of moves, so that those meet each other often.
 
+use super::certificates::Certificates;
 use crate::plan::pick;
 use crate::schedule::{Us, ms};
 
@@ -53,6 +54,7 @@ pub(super) struct SitePlan {
     pub(super) has_wildcards: bool,
     /// Connections come from other addresses than those in the entries.
     pub(super) has_nat: bool,
+    pub(super) certificates: Certificates,
     pub(super) kinds: Vec<Move>,
     pub(super) moves: u32,
     /// The percentage of moves that keep to the manual.
@@ -68,7 +70,7 @@ pub(super) struct SitePlan {
 }
 
 impl SitePlan {
-    pub(super) fn draw(random: &mut fastrand::Rng) -> Self {
+    pub(super) fn draw(random: &mut fastrand::Rng, certificates: Certificates) -> Self {
         let has_apache = random.u32(..6) == 0;
         let reconfigures = !has_apache && random.u32(..5) < 3;
         let second_differs = !has_apache && random.u32(..8) == 0;
@@ -84,6 +86,8 @@ impl SitePlan {
             has_apache,
             has_wildcards: addressing == 0,
             has_nat: addressing == 1,
+            // Behind NAT the hosts of callers cannot be verified.
+            certificates: if addressing == 1 { Certificates::Unchecked } else { certificates },
             kinds,
             moves: random.u32(2..=6),
             care: *pick(random, &[0, 50, 100]),

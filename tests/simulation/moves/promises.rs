@@ -166,8 +166,12 @@ impl Site {
         // A host with another one's ID and entry passes for that one (assumption A2 of docs/replication.md).
         let members = self.hosts[sender].process.as_ref().and_then(|process| process.membership.as_ref());
         let claimed = members.and_then(|known| known.committed().server(self.hosts[sender].id)).and_then(Address::of);
+        // With certificates it does not, and only a server without data believes strangers.
+        let verifies = self.verifies_hosts(host);
+        let claimed = claimed.filter(|_| !verifies);
         let is_named = [Some(address), claimed].into_iter().flatten().any(|one| self.hosts[host].knowledge.names(one));
-        if is_named || self.process(host).watch.believes_callers {
+        let is_empty = self.process(host).storage.database.read().last_zxid() <= Zxid::ZERO;
+        if is_named || self.process(host).watch.believes_callers && (is_empty || !verifies) {
             self.hosts[host].knowledge.add(knowledge);
         }
     }
@@ -178,7 +182,9 @@ impl Site {
 
     pub(super) fn note_learner(&mut self, leader: HostId, learner: HostId) {
         let lineage = self.hosts[leader].volume.descent.lineage;
-        self.process(leader).watch.has_forgetful_learner |= self.ledger.has_forgotten(&self.hosts[learner], lineage);
+        let may_count = !self.is_impostor(leader, learner);
+        let has_forgotten = self.ledger.has_forgotten(&self.hosts[learner], lineage);
+        self.process(leader).watch.has_forgetful_learner |= may_count && has_forgotten;
     }
 
     pub(super) fn acknowledged(&mut self, host: HostId, number: WriteNumber) {
@@ -303,7 +309,9 @@ impl Site {
     fn discarded_writes(&self, host: HostId) -> Option<String> {
         let descent = &self.hosts[host].volume.descent;
         let discarded = &descent.kept - &self.writes_at(host);
-        let is_excused = descent.lacks_marks && !self.is_in_order;
+        // A careful operator gives all members the same kind of copy, but does not think of a retired host.
+        let is_left_out = !self.is_in_order || self.hosts[host].group.is_none();
+        let is_excused = descent.lacks_marks && is_left_out;
         (!discarded.is_empty() && !is_excused)
             .then(|| format!("[discarded write] {} has given up {discarded:?}", self.name(host)))
     }

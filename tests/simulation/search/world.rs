@@ -13,7 +13,7 @@ use zkd_core::replication::peer::{
     EnsembleConfig, Input, LearnerPort, Mode, OracleAnswer, Output, PeerConfig, PeerLimits, QuorumPeer, RecoveredState,
     StateMachine,
 };
-use zkd_core::replication::zab::{ElectionConfig, Ensemble, Membership, Notification};
+use zkd_core::replication::zab::{ElectionConfig, Ensemble, Membership, Notification, Proof};
 use zkd_core::time::{Instant, Millis, Now, WallTime};
 use zkd_core::wire::ids::{ConnectionId, Epoch, LinkId, SessionId, Sid, Zxid};
 use zkd_core::wire::jute::JuteWrite;
@@ -331,7 +331,7 @@ impl World {
             }
             Event::Vote(from, from_boot, vote) => {
                 if self.running(id).connected.get(&from).is_none_or(|boot| *boot == from_boot) {
-                    self.input(id, Input::Notified(Sid(from), vote));
+                    self.input(id, Input::Notified(Sid(from), vote, Proof::Unchecked));
                 }
             }
             Event::DialElection(to) => self.connect_for_elections(id, to),
@@ -388,7 +388,7 @@ impl World {
         let ends =
             [(id, link), (to, accepted)].map(|(id, link)| End { id, boot: self.machine(id).boot, link, is_open: true });
         self.connections.push(ends);
-        self.learner_connected(to, accepted, conn);
+        self.learner_connected(to, accepted, conn, Proof::Unchecked);
         self.leader_connected(id, link, conn);
     }
 

@@ -297,9 +297,14 @@ impl AuthConfig {
     /// Whether the certificate with this id and this `notBefore` is revoked, or is that of a removed application.
     #[must_use]
     pub fn refuses_certificate(&self, id: &str, not_before: i64) -> bool {
+        self.is_revoked(id, not_before) || self.is_locked_out(&self.certificate_identities(id))
+    }
+
+    /// Whether the certificate with this id and this `notBefore` is revoked.
+    #[must_use]
+    pub fn is_revoked(&self, id: &str, not_before: i64) -> bool {
         let mut revocations = self.confinement.config.revoked.values();
-        let is_revoked = revocations.any(|revoked| revoked.id == id && not_before <= revoked.until);
-        is_revoked || self.is_locked_out(&self.certificate_identities(id))
+        revocations.any(|revoked| revoked.id == id && not_before <= revoked.until)
     }
 
     /// Tells which open connections must be closed when these settings replace `old`. A connection does not keep its certificate, so

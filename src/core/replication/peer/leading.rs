@@ -18,6 +18,7 @@ mod establishment;
 mod hand_over;
 mod health;
 mod invariants;
+mod standing;
 mod support;
 mod unleased;
 
@@ -46,7 +47,7 @@ use crate::database::session::SessionOwner;
 use crate::events::Event;
 use crate::metrics::{BasicSummary, Counter};
 use crate::replication::zab::{
-    Acks, HistoryState, LearnerRequest, LoggedTxn, MemberCard, MoveMessage, Packet, StateSummary,
+    Acks, HistoryState, LearnerRequest, LoggedTxn, MemberCard, MoveMessage, Packet, Proof, StateSummary,
 };
 use crate::time::{Instant, Millis, Now, SessionTimeout, earliest};
 use crate::wire::ids::{Epoch, LinkId, SessionId, Sid, Zxid};
@@ -61,6 +62,8 @@ pub(super) struct Leader {
     first_links: BTreeMap<Sid, LinkId>,
     /// Learners whose `myid` is that of a server that is connected already.
     duplicates: Duplicates,
+    /// How often the members had changed when the learners' IDs were last checked.
+    reviewed_changes: u64,
     /// Up to which txn each voter has synced its log.
     acks: Acks,
     /// The last FLUSHED that each follower was sent. It may have committed up to there.
@@ -129,6 +132,7 @@ impl Leader {
             learners: LearnerHandlers::new(),
             first_links: BTreeMap::new(),
             duplicates: Duplicates::new(),
+            reviewed_changes: core.members.changes,
             acks: Acks::default(),
             announced: BTreeMap::new(),
             confirmation: Confirmation::default(),
@@ -264,9 +268,9 @@ impl Leader {
     }
 
     /// A learner has connected.
-    pub(super) fn learner_connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
+    pub(super) fn learner_connected(&mut self, core: &mut Core, now: Now, link: LinkId, proof: Proof) {
         core.outbox.learner_connected(link);
-        self.learners.insert(link, LearnerHandler::new(link, now.instant));
+        self.learners.insert(link, LearnerHandler::new(link, now.instant, proof));
     }
 
     /// A learner's connection is gone.
@@ -289,7 +293,7 @@ impl Leader {
     /// Disconnects a learner, and logs the reason.
     pub(super) fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
         if let Some(learner) = self.learners.get(&link) {
-            Event::ClosedLearner { learner: learner.sid.map(|sid| sid.0), reason }.report();
+            Event::ClosedLearner { learner: learner.claimed_sid.map(|sid| sid.0), reason }.report();
             core.outbox.close_learner(link);
             self.learner_gone(core, link);
         }
@@ -606,7 +610,7 @@ impl Leader {
 
     /// When [`Leader::tick`] is due.
     pub(super) fn next_deadline(&self, core: &Core) -> Instant {
-        if self.can_admit_duplicate() {
+        if self.can_admit_duplicate(core) {
             return Instant::ORIGIN;
         }
         let phase_due = match self.broadcast() {

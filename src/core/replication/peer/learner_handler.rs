@@ -7,7 +7,7 @@ use super::learner_sync::SyncMethod;
 use super::outbox::Outbox;
 use super::role_status::LearnerStatus;
 use crate::events::Event;
-use crate::replication::zab::{DigestMessage, LearnerInfo, Membership, Packet, PeerFeatures};
+use crate::replication::zab::{DigestMessage, LearnerInfo, Membership, Packet, PeerFeatures, Proof, Standing};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::{Epoch, LinkId, Sid, Zxid};
 
@@ -46,7 +46,11 @@ pub(super) struct LearnerHandler {
     /// What FOLLOWERINFO or OBSERVERINFO, and its later packets, have shown.
     pub(super) features: PeerFeatures,
     is_observer: bool,
-    /// Its `myid`, if that is a valid one.
+    /// What its certificate proves.
+    pub(super) proof: Proof,
+    /// The `myid` that it has told, if that is a valid one.
+    pub(super) claimed_sid: Option<Sid>,
+    /// The same, unless that ID belongs to another host. A learner without an ID follows, and counts for nothing.
     pub(super) sid: Option<Sid>,
     /// Whether its connection comes from an address in its `server.N` entry.
     pub(super) has_configured_address: bool,
@@ -85,16 +89,22 @@ struct MissingAck {
 }
 
 impl LearnerHandler {
-    pub(super) fn new(link: LinkId, now: Instant) -> Self {
-        Self { link, heard_at: now, ..Self::default() }
+    pub(super) fn new(link: LinkId, now: Instant, proof: Proof) -> Self {
+        Self { link, proof, heard_at: now, ..Self::default() }
     }
 
     /// FOLLOWERINFO or OBSERVERINFO: it has said who it is.
-    pub(super) fn introduce(&mut self, info: LearnerInfo) {
-        self.sid = sid_of(info);
+    pub(super) fn introduce(&mut self, info: LearnerInfo, membership: &Membership) {
+        self.claimed_sid = sid_of(info);
+        self.sid = self.accepted_id(self.claimed_sid, membership);
         self.is_observer = info.observer;
         self.features = info.features;
         self.stage = LearnerStage::Introduced;
+    }
+
+    /// The ID under which it counts, if it claims this one.
+    pub(super) fn accepted_id(&self, claimed: Option<Sid>, membership: &Membership) -> Option<Sid> {
+        claimed.filter(|sid| self.proof.standing(*sid, membership) != Standing::OtherHost)
     }
 
     /// Notes what a packet shows of its sender. Only a learner with leases sends these packets, and zkd 0.2.0 shows in no other way
@@ -239,7 +249,7 @@ pub(super) type LearnerHandlers = BTreeMap<LinkId, LearnerHandler>;
 pub(super) fn remove_learner(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId) -> Option<LearnerHandler> {
     let learner = learners.remove(&link)?;
     if learner.is_synced() {
-        Event::MemberLeft { server: learner.sid.map(|sid| sid.0), observer: learner.is_observer() }.report();
+        Event::MemberLeft { server: learner.claimed_sid.map(|sid| sid.0), observer: learner.is_observer() }.report();
     }
     core.outbox.learner_gone(link);
     if let LearnerStage::ReadingLog { .. } = learner.stage {

@@ -52,7 +52,7 @@ use crate::database::storage::Durable;
 use crate::database::storage::epochs::{EpochFile, Epochs};
 use crate::database::storage::repair::RepairStep;
 use crate::database::storage::snapshot::SnapshotDigest;
-use crate::replication::zab::{EnsembleRecord, LeaderMessage, LoggedTxn, Membership, Notification, Packet};
+use crate::replication::zab::{EnsembleRecord, LeaderMessage, LoggedTxn, Membership, Notification, Packet, Proof};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::{ConnectionId, Epoch, LinkId, SessionId, Sid, SnapshotId, Zxid};
 
@@ -98,7 +98,7 @@ pub enum Input {
     /// The log file has reached its size limit, so a new one has to begin.
     LogFileFull,
     /// Another server has sent a notification on the election port.
-    Notified(Sid, Notification),
+    Notified(Sid, Notification, Proof),
     /// The election port of another server can be reached, or cannot any more.
     Reachable {
         /// The other server.
@@ -109,7 +109,9 @@ pub enum Input {
     /// The present election connection of a server has an address in its `server.N` entry.
     ElectionAtConfiguredAddress(Sid),
     /// A learner has connected to the quorum port, or to `observerMasterPort`.
-    LearnerConnected(LinkId),
+    LearnerConnected(LinkId, Proof),
+    /// A learner's certificate proves other hosts than before, because names have been resolved.
+    LearnerProved(LinkId, Proof),
     /// The next FOLLOWERINFO or OBSERVERINFO comes from an address in the `server.N` entry of the `myid` in it.
     LearnerAtConfiguredAddress(LinkId),
     /// Packets from a learner. While a large one arrives, the list is empty.

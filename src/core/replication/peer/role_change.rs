@@ -7,7 +7,7 @@ use super::leading::Leader;
 use super::leave::{AfterRole, HandOver, Leave, Outcome};
 use super::server::{QuorumPeer, Role};
 use crate::events::Event;
-use crate::replication::zab::{HistoryState, Notification};
+use crate::replication::zab::{HistoryState, Notification, Proof, Standing};
 use crate::time::{Millis, Now};
 use crate::wire::ids::Sid;
 
@@ -97,15 +97,31 @@ impl QuorumPeer {
         election.look(now, self.core.own_history());
     }
 
+    /// Another server has sent a notification.
+    pub(super) fn notified(&mut self, now: Now, from: Sid, heard: &Notification, proof: &Proof) -> Outcome {
+        if self.election.is_none() {
+            return Ok(());
+        }
+        self.learn_members(now, from, heard, proof)?;
+        let Some(election) = &mut self.election else { return Ok(()) };
+        let membership = self.core.membership();
+        match proof.standing(from, membership) {
+            // The quorums do not count an ID without an entry.
+            Standing::Member | Standing::Unlisted => election.receive(now, from, heard, membership),
+            Standing::OtherHost => election.answer(now, from, heard, membership),
+        }
+        Ok(())
+    }
+
     /// While this server looks for a leader, it learns of other members from notifications. If newer ones are committed, the
     /// election begins again with them (election.md 6).
-    pub(super) fn learn_members(&mut self, now: Now, from: Sid, heard: &Notification) -> Outcome {
+    fn learn_members(&mut self, now: Now, from: Sid, heard: &Notification, proof: &Proof) -> Outcome {
         let Some(members) = self.core.members.parse(heard) else { return Ok(()) };
-        self.core.note_config(from, &members);
+        self.core.note_config(from, proof, &members);
         let Role::Looking { .. } = self.role else { return Ok(()) };
         let Some(election) = &mut self.election else { return Ok(()) };
-        let is_news = self.core.adopt_members(now, from, &members);
-        self.core.learn_candidates(from, &members, heard.second_members().as_ref());
+        let is_news = self.core.adopt_members(now, from, proof, &members);
+        self.core.learn_candidates(from, proof, &members, heard.second_members().as_ref());
         if !is_news {
             return Ok(());
         }

@@ -275,10 +275,15 @@ impl QuorumPeer {
                     Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
                 }
             }
-            Input::LearnerConnected(link) => match self.role.master() {
-                LearnerMaster::Leader(leader) => leader.learner_connected(&mut self.core, now, link),
-                LearnerMaster::ObserverMaster(master) => master.connected(&mut self.core, now, link),
+            Input::LearnerConnected(link, proof) => match self.role.master() {
+                LearnerMaster::Leader(leader) => leader.learner_connected(&mut self.core, now, link, proof),
+                LearnerMaster::ObserverMaster(master) => master.connected(&mut self.core, now, link, proof),
                 LearnerMaster::Nobody => self.core.outbox.close_learner(link),
+            },
+            Input::LearnerProved(link, proof) => match self.role.master() {
+                LearnerMaster::Leader(leader) => leader.learner_proved(&mut self.core, now, link, proof),
+                LearnerMaster::ObserverMaster(master) => master.proved(&mut self.core, link, proof),
+                LearnerMaster::Nobody => {}
             },
             Input::LearnerAtConfiguredAddress(link) => {
                 if let Role::Leading(leader) = &mut self.role {
@@ -334,12 +339,7 @@ impl QuorumPeer {
                 self.truncated(now, Truncation::Done)?;
             }
             Input::Truncated(None) | Input::LogTruncated(None) => self.truncated(now, Truncation::Impossible)?,
-            Input::Notified(from, notification) => {
-                self.learn_members(now, from, &notification)?;
-                if let Some(election) = &mut self.election {
-                    election.receive(now, from, &notification, self.core.membership());
-                }
-            }
+            Input::Notified(from, notification, proof) => self.notified(now, from, &notification, &proof)?,
             Input::Reachable { server, is_reachable } => {
                 self.core.members.set_at_configured_address(server, false);
                 match &mut self.election {
@@ -511,6 +511,9 @@ impl QuorumPeer {
         match &mut self.role {
             Role::Standalone(standalone) => standalone.apply(&mut self.core, now),
             Role::Leading(leader) => {
+                if leader.needs_review(&self.core) {
+                    leader.commit(&mut self.core, now);
+                }
                 leader.confirm(&mut self.core, now);
                 leader.apply(&mut self.core, now);
                 leader.hand_over(&mut self.core, now);

@@ -79,6 +79,8 @@ struct Context {
     unreachable: BTreeSet<Sid>,
     /// What the last notification of each server has shown.
     features: BTreeMap<Sid, PeerFeatures>,
+    /// The history with which each server has last stood for election. Unlike its vote, this outlasts its connection.
+    candidacies: BTreeMap<Sid, StateSummary>,
     /// Leaders that this server could not join, and until when it neither votes for them nor follows them.
     avoided: BTreeMap<Sid, Instant>,
     /// Until when no empty server is eligible (E8).
@@ -200,6 +202,9 @@ impl Election {
         }
         self.context.unreachable.remove(&from);
         self.context.features.insert(from, heard.features);
+        if heard.vote.leader == from.0 {
+            self.context.candidacies.insert(from, heard.vote.history());
+        }
         match &mut self.phase {
             Phase::Looking(search) => search.receive(now, from, heard, self.context.config),
             Phase::Decided(decision) => {
@@ -208,6 +213,15 @@ impl Election {
                 }
             }
             Phase::Paused { .. } => {}
+        }
+    }
+
+    /// A notification from a host that is not the one in the entry of `from`. It has no vote, and is only told who leads.
+    pub fn answer(&mut self, now: Now, from: Sid, heard: &Notification, membership: &Membership) {
+        if let Phase::Decided(decision) = &mut self.phase
+            && decision.must_answer(now, from, heard, self.context.config)
+        {
+            self.context.send([from], decision.state, decision.vote, membership);
         }
     }
 

@@ -212,6 +212,12 @@ impl EpochHistory {
         mark != 0 && mark == other.mark_at(txn)
     }
 
+    /// Whether the marks prove that this history continues the one with the epochs `other`, which ends with the txn `last`.
+    #[must_use]
+    pub fn continues(&self, other: &Self, last: Zxid) -> bool {
+        self.agrees_at(last, other) && !self.went_on_without(last)
+    }
+
     /// Whether this history is known to have another txn with the zxid `txn` than the history with the epochs `other`.
     #[must_use]
     pub fn differs_at(&self, txn: Zxid, other: &Self) -> bool {

@@ -185,6 +185,17 @@ impl Membership {
         own.or_else(|| self.reported.get(&sid))
     }
 
+    /// The entries that say which host has an ID. Those in the files decide: an earlier one may name a host that was replaced.
+    #[must_use]
+    pub fn entries_of(&self, sid: Sid) -> Vec<&ServerSpec> {
+        let own: Vec<_> = self.addressed().filter_map(|members| members.server(sid)).collect();
+        if !own.is_empty() {
+            return own;
+        }
+        let earlier = self.earlier.iter().filter_map(|members| members.server(sid));
+        self.reported.get(&sid).into_iter().chain(earlier).collect()
+    }
+
     /// Members are proposed. Returns false if they are known already, or older.
     pub fn propose(&mut self, members: Ensemble) -> bool {
         members.version() > self.newest().version() && self.rewrite(Some(members))
@@ -203,7 +214,11 @@ impl Membership {
         if !self.is_superseded_by(&members) {
             return false;
         }
-        self.earlier.retain(|earlier| earlier.version() > members.version());
+        // Unless this server's data have these members too, they may be of another history, which says nothing about the
+        // earlier quorums. Those then apply until a leader has sent its history.
+        let is_in_data = self.earlier.iter().any(|known| known.version() == members.version());
+        self.earlier
+            .retain(|earlier| earlier.version() > members.version() || !is_in_data && !earlier.same_quorums(&members));
         self.activate(members);
         true
     }
@@ -217,7 +232,7 @@ impl Membership {
         version > self.committed.version() && version >= self.version_min && !is_edited
     }
 
-    /// At the start: these members are committed, whatever the files say. Returns true if that changes something.
+    /// These members are committed, whatever the files say. Returns true if that changes something.
     pub fn replace(&mut self, members: Ensemble) -> bool {
         let is_news = members != self.committed;
         self.activate(members);
@@ -396,6 +411,14 @@ mod tests {
         assert!(!edited.adopt(members(5, &[1, 2, 3, 4, 5])), "another server's edit");
         assert!(edited.adopt(members(5, &[1, 2, 3])));
         assert_eq!(edited, Membership::settled(members(5, &[1, 2, 3])));
+    }
+
+    #[test]
+    fn members_that_the_data_lack_do_not_end_the_earlier_quorum() {
+        let mut edited = Membership::settled(members(0, &[1, 4, 5]));
+        edited.keep_files_over(vec![members(5, &[1, 2, 3])]);
+        assert!(edited.adopt(members(9, &[1, 4, 5])));
+        assert!(!is_quorum(&edited, &[1, 4, 5]) && is_quorum(&edited, &[1, 2, 4]));
     }
 
     #[test]

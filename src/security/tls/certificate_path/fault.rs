@@ -68,6 +68,11 @@ impl CertificateFault {
         matches!(self, Self::UnknownIssuer { .. } | Self::OtherKey { .. })
     }
 
+    /// Whether a certificate is outside its period of validity.
+    pub(in crate::security::tls) const fn is_about_dates(&self) -> bool {
+        matches!(self, Self::Expired { .. } | Self::NotYetValid { .. })
+    }
+
     /// The error for which rustls sends the alert that describes this fault best.
     pub(in crate::security::tls) const fn for_alert(&self) -> CertificateError {
         match self {

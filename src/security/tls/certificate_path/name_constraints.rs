@@ -9,8 +9,9 @@ use x509_parser::extensions::{GeneralName, ParsedExtension};
 
 use super::certificate::{Certificate, NAME_CONSTRAINTS, number};
 use super::{COMPARISONS_MAX, CertificateFault, ShownBy};
+use crate::replication::zab::name_matches;
 use crate::security::tls::certificate_names::{
-    CanonicalName, common_name, for_message, has_alternative_hosts, ip, matches, printable,
+    CanonicalName, common_name, for_message, has_alternative_hosts, ip, printable,
 };
 
 // The tags of the kinds of names in a `GeneralName`.
@@ -199,7 +200,8 @@ impl<'a> ComparedName<'a> {
         }
         for base in excluded.iter().filter(|base| base.tag() == self.tag()) {
             // A wildcard must not stand for an excluded host.
-            let reaches = matches!((self, base), (Self::Dns(name), ComparedName::Dns(base)) if matches(name, base));
+            let reaches =
+                matches!((self, base), (Self::Dns(name), ComparedName::Dns(base)) if name_matches(name, base));
             match self.is_within(base) {
                 Some(false) if !reaches => {}
                 Some(_) => return Some("excluded by"),

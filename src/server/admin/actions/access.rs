@@ -1,5 +1,7 @@
 //! `access_list`: who can get in at this member, and the certificates of the clients that are connected to it.
 
+mod openings;
+
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
@@ -34,7 +36,7 @@ pub(in super::super) async fn list(call: &ActionCall, _: ListAccess) -> ApiResul
     for entry in &mut entries {
         entry.servers.extend(view.info.my_id.map(|me| me.0));
     }
-    Ok(AccessList { entries })
+    Ok(AccessList { answers: Vec::new(), openings: Some(openings::of_member(view).await), entries })
 }
 
 fn time(seconds: i64) -> String {

@@ -5,6 +5,7 @@
 
 mod instructions;
 pub(in super::super) mod list;
+mod lock_out;
 mod reconfigure;
 
 use std::time::Duration;
@@ -104,16 +105,20 @@ async fn run(
             &[],
         ));
     }
+    let lock_out = instructions::retired(&change, &current).map(|old| lock_out::step(&call.view, &overview, old));
     if !settings.reconfig {
-        return Ok(manual(&change, &current, &live, force));
+        return Ok(manual(&change, &current, &live, force, lock_out));
     }
     change.check_quorum(&current, &live, force).map_err(|why| ApiError::refused(why.to_string()))?;
     if dry_run {
         let text = "Dry run: the checks have passed, and nothing was changed. The steps would be:";
-        return Ok(result(ChangeOutcome::Planned, &target, text, &plan(&change, &current, &live)));
+        let mut steps = plan(&change, &current, &live);
+        steps.extend(lock_out);
+        return Ok(result(ChangeOutcome::Planned, &target, text, &steps));
     }
     let done = reconfigure::carry_out(call, &change, &current, Duration::from_secs(wait), force).await?;
-    let steps = instructions::afterwards(&change, &current, &live);
+    let mut steps = instructions::afterwards(&change, &current, &live);
+    steps.extend(lock_out);
     let mut text = format!("{} {}", what_was_done(&change), summary(&done));
     let overview = call.overview().await;
     if change.joining.is_some() {
@@ -155,7 +160,13 @@ fn check_version(text: &str, current: &Ensemble) -> Result<(), ApiError> {
 }
 
 /// The result without `reconfigEnabled`.
-fn manual(change: &MemberChange, current: &Ensemble, live: &Liveness, force: bool) -> MembersChanged {
+fn manual(
+    change: &MemberChange,
+    current: &Ensemble,
+    live: &Liveness,
+    force: bool,
+    lock_out: Option<String>,
+) -> MembersChanged {
     let mut text =
         "Nothing was changed: without reconfigEnabled=true, a change of members takes a rolling restart.".to_owned();
     // These steps stop the old server before another one takes its id.
@@ -164,12 +175,9 @@ fn manual(change: &MemberChange, current: &Ensemble, live: &Liveness, force: boo
         text += &format!("\n\nWarning: {}.", why.risk);
     }
     text += "\n\nIf all members run zkd, follow these steps, and give each command your connection options:";
-    result(
-        ChangeOutcome::Manual,
-        &change.applied_to(current),
-        &text,
-        &instructions::static_steps(change, current, live),
-    )
+    let mut steps = instructions::static_steps(change, current, live);
+    steps.extend(lock_out);
+    result(ChangeOutcome::Manual, &change.applied_to(current), &text, &steps)
 }
 
 /// What a dry run would do.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
+use super::survey::committed;
 use super::{ActionCall, ApiError, ApiResult, applications};
 use crate::client::api::{
     GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, SettingList, SettingsChanged, ShownSetting,
@@ -23,6 +24,7 @@ use crate::metrics::SettingsTrust;
 use crate::security::tls::OwnCertificate;
 use crate::server::admin::settings_store::{EditedSettings, SettingsEdit};
 use crate::server::admin::workers::ADMIN_WORK;
+use crate::wire::ids::Sid;
 use crate::wire::ids::Zxid;
 
 /// How long the members may take to apply a change.
@@ -96,7 +98,7 @@ pub(super) async fn set_checked(
     force: bool,
     dry_run: bool,
 ) -> ApiResult<SettingsChanged> {
-    let lockouts = locked_out_members(call, key, &value.text).await;
+    let lockouts = locked_out_members(call, key, &value.text).await?;
     if !lockouts.is_empty() && !force {
         return Err(ApiError::refused(format!(
             "nothing was changed, because {key} would lock out a member's own certificate. {} To proceed nevertheless, make \
@@ -124,25 +126,46 @@ pub(super) async fn set_checked(
 }
 
 /// A sentence for each member whose own certificate this setting refuses. Root on its host may have no other way to undo that.
-async fn locked_out_members(call: &ActionCall, key: &str, value: &str) -> Vec<String> {
-    let refused = match ProtectionKind::of(key) {
+///
+/// # Errors
+/// If the setting would end the quorum.
+async fn locked_out_members(call: &ActionCall, key: &str, value: &str) -> ApiResult<Vec<String>> {
+    let kind = ProtectionKind::of(key);
+    let refused = match kind {
         Some(ProtectionKind::Revocations) => RevokedIdentity::from_text(value),
         Some(ProtectionKind::Rules) => refused_by_rule(call, value),
         _ => None,
     };
-    let Some(refused) = refused else { return Vec::new() };
+    let Some(refused) = refused else { return Ok(Vec::new()) };
     let is_refused = |own: &OwnCertificate| own.id == refused.id && own.not_before <= refused.until;
-    let mut sentences = Vec::new();
-    for member in &call.overview().await.members {
-        if member.info.as_ref().is_some_and(|info| info.certificates.iter().any(is_refused)) {
-            sentences.push(format!(
-                "{} has the identity x509:{}; while that is locked out, root's commands on its host are refused.",
-                member.name(),
-                refused.id
-            ));
-        }
+    let overview = call.overview().await;
+    let (locked_out, others): (Vec<_>, Vec<_>) = overview
+        .members
+        .iter()
+        .filter(|member| member.info.is_some())
+        .partition(|member| member.info.iter().flat_map(|info| &info.certificates).any(is_refused));
+    // Members go on accepting a certificate that all of them have.
+    let cuts_off = kind == Some(ProtectionKind::Revocations)
+        && call.view.settings.get().tls.quorum
+        && !locked_out.is_empty()
+        && !others.is_empty();
+    let remains = |sid: Sid| others.iter().any(|member| member.id == Some(sid.0));
+    if cuts_off && !committed(&call.view)?.is_quorum(remains) {
+        return Err(ApiError::refused(format!(
+            "nothing was changed, because the members that do not use a certificate of x509:{} would not be a quorum. First give \
+             the others new certificates, or remove them",
+            refused.id
+        )));
     }
-    sentences
+    let also = if cuts_off { ", and the other members refuse it" } else { "" };
+    let sentence = |member: &&Member| {
+        format!(
+            "{} has the identity x509:{}; while that is locked out, root's commands on its host are refused{also}.",
+            member.name(),
+            refused.id
+        )
+    };
+    Ok(locked_out.iter().map(sentence).collect())
 }
 
 /// The certificates that a rule refuses: all those of a removed application, unless it is an operator.

@@ -50,7 +50,10 @@ pub(super) fn objection(view: &ServerView, overview: &Overview) -> Option<String
     };
     let problem = liveness(view, overview).may_stop(membership, Sid(me)).err()?;
     let trouble = |(id, member): (i64, &Member)| match &member.info {
-        Some(info) => Some(format!("server {id} {}", info.state().troubles().next()?)),
+        Some(info) => {
+            let trouble = info.state().troubles().next().map(|trouble| trouble.to_string());
+            Some(format!("server {id} {}", trouble.as_ref().or_else(|| info.why_refused())?))
+        }
         None => Some(format!("server {id} does not answer")),
     };
     let reasons: Vec<_> = other_members(view, overview).filter_map(trouble).collect();

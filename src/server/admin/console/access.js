@@ -1,4 +1,4 @@
-// Who can get in: the operators, applications and revocations, and the certificates of the connected clients.
+// Who can get in: whether anybody can, and then the operators, applications and revocations, and the certificates of the connected clients.
 import { gather } from "./api.js";
 import { element, notice, quiet, render, table } from "./dom.js";
 import { Feed, greyIfStale } from "./feed.js";
@@ -19,10 +19,10 @@ const COLUMNS = [
 
 async function load() {
   const results = await gather("access_list", (await memberIds()).map((member) => ({ member, parameters: {} })));
-  /** @type {Entry[]} */
-  const all = results.find((line) => line.merged)?.merged.entries ?? [];
+  /** @type {import("./types").AccessList | undefined} */
+  const merged = results.find((line) => line.merged)?.merged;
   const problems = results.flatMap(({ member, error }) => (error ? [`The entries of ${nameOf(member)} are missing. ${sentence(error)}`] : []));
-  return { all, problems };
+  return { answers: merged?.answers, all: merged?.entries, problems };
 }
 
 /** @type {import("./main.js").PageMaker} */
@@ -31,8 +31,10 @@ export function accessPage(visit) {
   const feed = new Feed(load, 5000);
   const list = element("section", { id: "access" });
   function draw() {
-    const { all = [], problems = [] } = feed.value ?? {};
-    render(list, feed.error && notice("error", feed.error), ...problems.map((text) => notice("warn", text)),
+    const { answers = [], all = [], problems = [] } = feed.value ?? {};
+    render(list, feed.error && notice("error", feed.error),
+      ...answers.map((answer) => notice(answer.is_yes === false ? "info" : "warn", answer.text)),
+      ...problems.map((text) => notice("warn", text)),
       all.length > 0 && element("div", { class: "card flush stacked" }, table("Access", COLUMNS, all)),
       !feed.error && quiet(feed.value ? "The ACLs of znodes and the users in a JAAS configuration are not shown." : "Loading …"));
     greyIfStale(list, feed);

@@ -100,8 +100,13 @@ struct CertificateWatch {
 
 impl CertificateWatch {
     fn check(&self) {
-        for tls in &self.reloaded {
-            tls.reload(&self.peers);
+        for tls in &self.all {
+            if self.reloaded.iter().any(|reloaded| Arc::ptr_eq(reloaded, tls)) {
+                tls.reload(&self.peers);
+            } else {
+                tls.check_changed_files(&self.peers);
+            }
+            tls.check_as_client();
         }
         let now_s = jiff::Timestamp::now().as_second();
         let Some(first_to_expire) = self.all.iter().min_by_key(|tls| tls.expiry_s()) else { return };

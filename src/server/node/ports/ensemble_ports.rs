@@ -43,8 +43,9 @@ impl EnsemblePorts {
         event_loop: &EventLoopHandle,
         threads: &Threads,
     ) -> Result<Option<Self>, ServerError> {
-        let quorum_tls = tls_keys.quorum_tls(&settings.config.tls);
+        let quorum_tls = tls_keys.quorum_tls(&settings.config.tls).with_revocations_of(Arc::clone(&data.database));
         let Some(ensemble) = &settings.ensemble else { return Ok(None) };
+        threads.event_loop.spawn(quorum_tls.clone().watch_own_certificates());
         let own = &settings.config;
         let membership = ensemble.config.membership.clone();
         let addresses =

@@ -54,7 +54,11 @@ impl Core {
             self.reconfigure(|membership| membership.keep_files_over(in_database));
             return;
         };
-        self.reconfigure(|membership| membership.confirm(version));
+        // The files may have members that another server has told, while the data still come from earlier ones.
+        let mut earlier = self.provenance.record.configurations.clone();
+        let has_recorded_files = earlier.pop().is_some_and(|last| last.version() == version);
+        earlier.retain(|members| has_recorded_files && members.version() < version);
+        self.reconfigure(|membership| membership.confirm(version) | membership.require(&earlier));
         let is_committed = |proposed: &&Ensemble| {
             stored.iter().any(|known| known.is_committed && known.members.version() == proposed.version())
         };

@@ -12,8 +12,8 @@ use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
 use crate::replication::peer::role_status::Mode;
 use crate::replication::zab::{
-    Ensemble, EnsembleRecord, EpochHistory, HistoryState, Membership, Notification, PeerFeatures, Quorums,
-    reconfiguration,
+    Ensemble, EnsembleRecord, EpochHistory, HistoryState, Membership, Notification, PeerFeatures, Proof, Quorums,
+    Standing, reconfiguration,
 };
 use crate::time::Now;
 use crate::wire::ids::{Sid, Zxid};
@@ -24,6 +24,8 @@ use crate::wire::path::CONFIG;
 pub(crate) struct Members {
     /// `None` on a standalone server.
     pub(crate) membership: Option<Membership>,
+    /// How often the membership has changed.
+    pub(crate) changes: u64,
     /// The oracle's last answer; `None` without an oracle.
     pub(crate) oracle_answer: Option<OracleAnswer>,
     /// Why this server has not voted since its start, if its files and its database do not fit together.
@@ -172,27 +174,32 @@ impl Core {
         own.addresses.iter().any(is_listed)
     }
 
-    /// Whether this server takes members from one that it does not list. As with Apache, it may have been away while all others
-    /// were replaced, or have been reinstalled. But edited files may be meant to part it from exactly that server.
-    fn believes_callers(&self) -> bool {
+    /// Whether this server takes addresses from the one that has sent `members` as its own.
+    fn believes(&self, from: Sid, proof: &Proof, members: &Ensemble) -> bool {
+        // It has nothing to lose, and may have been reinstalled with entries that name no running member.
         let is_empty = self.log.last <= Zxid::ZERO && self.membership().earlier().is_empty();
+        if is_empty && self.reconfigures() {
+            return true;
+        }
+        proof.may_announce_members(from, self.me(), self.membership())
+            && (self.is_named(from, members) || self.believes_callers())
+    }
+
+    /// Whether this server takes members from one that it does not list. As with Apache, it may have been away while all others
+    /// were replaced. But edited files may be meant to part it from exactly that server.
+    fn believes_callers(&self) -> bool {
         let recorded = self.provenance.record.configurations.last();
         let has_own_entries =
             recorded.is_some_and(|members| members.version() > 0 && members.same_entries(self.members()));
-        self.reconfigures() && (self.members().version() > 0 || has_own_entries || is_empty)
-    }
-
-    /// Whether this server takes addresses from the one that has sent `members` as its own.
-    fn believes(&self, from: Sid, members: &Ensemble) -> bool {
-        self.is_named(from, members) || self.believes_callers()
+        self.reconfigures() && (self.members().version() > 0 || has_own_entries)
     }
 
     /// Another server says that these members are active. Returns true if this server takes them (election.md 6).
-    pub(crate) fn adopt_members(&mut self, now: Now, from: Sid, members: &Ensemble) -> bool {
+    pub(crate) fn adopt_members(&mut self, now: Now, from: Sid, proof: &Proof, members: &Ensemble) -> bool {
         if !self.reconfigures() || !self.membership().is_superseded_by(members) {
             return false;
         }
-        if !self.believes(from, members) {
+        if !self.believes(from, proof, members) {
             self.members.unheeded = Some(members.clone());
             return false;
         }
@@ -203,12 +210,18 @@ impl Core {
     }
 
     /// Notes the active configuration of another server: its hosts, or its static voters for the choice of a successor.
-    pub(crate) fn note_config(&mut self, from: Sid, members: &Ensemble) {
+    pub(crate) fn note_config(&mut self, from: Sid, proof: &Proof, members: &Ensemble) {
+        if proof.standing(from, self.membership()) == Standing::OtherHost {
+            return;
+        }
         if !self.reconfigures() {
             self.members.voters_of.insert(from, members.voters().collect());
             return;
         }
         self.members.versions.insert(from, members.version());
+        if !proof.may_announce_members(from, self.me(), self.membership()) {
+            return;
+        }
         // Behind NAT, servers with wildcards can recognise each other only after they have learned their hosts.
         let has_wildcard = members.server(from).is_some_and(ServerSpec::has_wildcard);
         if has_wildcard || self.is_named(from, members) {
@@ -231,9 +244,9 @@ impl Core {
 
     /// Notes the possible leaders in the configurations of a notification, if it is from a voter that this server lists. With
     /// `reconfigEnabled` only a newer configuration tells something.
-    pub(crate) fn learn_candidates(&mut self, from: Sid, active: &Ensemble, second: Option<&Ensemble>) {
+    pub(crate) fn learn_candidates(&mut self, from: Sid, proof: &Proof, active: &Ensemble, second: Option<&Ensemble>) {
         let is_voter = self.membership().is_voter(from) || self.membership().is_electable(from);
-        if !is_voter || !self.believes(from, active) {
+        if !is_voter || !self.believes(from, proof, active) {
             return;
         }
         for members in std::iter::once(active).chain(second) {
@@ -253,8 +266,24 @@ impl Core {
     pub(crate) fn require_of_leader(&mut self, configurations: &[Ensemble]) {
         let names_first_members = configurations.iter().skip(1).any(|members| members.zxid().counter() == 0)
             || configurations.first().is_some_and(|active| active.version() == 0);
-        if names_first_members || self.members().version() == 0 {
+        if names_first_members || self.members().version() == 0 || self.rival_members(configurations).is_some() {
             self.reconfigure(|membership| membership.require_too(configurations));
+        }
+    }
+
+    /// A leader's configuration that has the version of this server's, and other quorums. Servers that have lost their disks use
+    /// the versions again.
+    fn rival_members<'a>(&self, of_leader: &'a [Ensemble]) -> Option<&'a Ensemble> {
+        let own = self.members();
+        of_leader.iter().find(|members| members.version() == own.version() && !members.same_quorums(own))
+    }
+
+    /// A leader with these configurations is established. This server has its history now, and the members go with the history.
+    pub(crate) fn take_rival_members(&mut self, of_leader: &[Ensemble]) {
+        if self.members().version() > 0
+            && let Some(members) = self.rival_members(of_leader)
+        {
+            self.reconfigure(|membership| membership.replace(members.clone()));
         }
     }
 
@@ -279,6 +308,7 @@ impl Core {
         if !change(membership) {
             return false;
         }
+        self.members.changes += 1;
         let is_newer = self.members().version() > version;
         if is_newer {
             // The tree of a lost or damaged database must not reach the disk, where it would pass for a history.

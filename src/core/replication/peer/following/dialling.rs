@@ -135,11 +135,13 @@ impl Dialling {
         Err(self.give_up(core, reason))
     }
 
-    fn give_up(&self, core: &Core, reason: &str) -> Leave {
+    fn give_up(&self, core: &mut Core, reason: &str) -> Leave {
         match self.port {
             LearnerPort::Quorum => {
                 let cause = core.why_leader_is_too_old(self.target());
-                Leave::avoiding(self.target(), core.avoid_time(), cause.as_deref().unwrap_or(reason))
+                // The leader may need more voters than this server thinks. With equal times, those could take turns for ever.
+                let jitter = Millis(core.random.u64(..=core.avoid_time().0 / 4));
+                Leave::avoiding(self.target(), core.avoid_time() + jitter, cause.as_deref().unwrap_or(reason))
             }
             LearnerPort::ObserverMaster => Leave::because(reason),
         }

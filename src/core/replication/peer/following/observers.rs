@@ -15,7 +15,7 @@ use super::super::role_status::RoleStatus;
 use super::super::{LearnerPort, Output};
 use crate::events::Event;
 use crate::metrics::Counter;
-use crate::replication::zab::{LearnerInfo, LearnerRequest, LoggedTxn, MoveMessage, Packet, PeerFeatures};
+use crate::replication::zab::{LearnerInfo, LearnerRequest, LoggedTxn, MoveMessage, Packet, PeerFeatures, Proof};
 use crate::time::{Instant, Now, SessionTimeout};
 use crate::wire::ids::{LinkId, SessionId, Sid, Zxid};
 use crate::wire::proto::OpCode;
@@ -99,9 +99,18 @@ impl Observers {
         core.outbox.after_log(Output::Listen(None));
     }
 
-    pub(crate) fn connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
+    pub(crate) fn connected(&mut self, core: &mut Core, now: Now, link: LinkId, proof: Proof) {
         core.outbox.learner_connected(link);
-        self.learners.insert(link, LearnerHandler::new(link, now.instant));
+        self.learners.insert(link, LearnerHandler::new(link, now.instant, proof));
+    }
+
+    /// What an observer's certificate proves has changed.
+    pub(crate) fn proved(&mut self, core: &mut Core, link: LinkId, proof: Proof) {
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        learner.proof = proof;
+        if learner.accepted_id(learner.claimed_sid, core.membership()) != learner.sid {
+            self.close(core, link, "the server.N entry with its myid has changed");
+        }
     }
 
     /// An observer has received more of its snapshot.
@@ -195,13 +204,14 @@ impl Observers {
             self.close(core, link, &reason);
             return;
         }
-        let sid = sid_of(info);
+        let Some(learner) = self.learners.get(&link) else { return };
+        let sid = learner.accepted_id(sid_of(info), core.membership());
         if let Some(earlier) = earlier_connection(&self.learners, link, sid) {
             self.close(core, earlier, "the same server has connected again");
         }
         let Some(learner) = self.learners.get_mut(&link) else { return };
         info!(observer = sid.map(|sid| sid.0), "an observer has connected");
-        learner.introduce(info);
+        learner.introduce(info, core.membership());
         learner.stage = LearnerStage::EpochSent;
         if let Some(sid) = sid
             && !info.features.has_leases()

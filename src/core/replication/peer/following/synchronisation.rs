@@ -93,7 +93,10 @@ impl Synchronisation {
         match &self.epoch.history {
             // After a crash the disk has either history, so the marks of neither may vouch for it.
             _ if core.provenance.state == HistoryState::Replaceable => epochs = EpochHistory::default(),
-            Some(of_leader) if core.log.last <= Zxid::ZERO => epochs.clone_from(of_leader),
+            // Whatever part of the history arrives before a crash, its txns then have their marks.
+            Some(of_leader) if core.log.last <= Zxid::ZERO || of_leader.continues(&epochs, core.log.last) => {
+                epochs.clone_from(of_leader);
+            }
             Some(of_leader) => epochs.keep_common(of_leader),
             // An epoch without txns may never have been established, and then is not in this leader's history.
             None => epochs.truncate(core.log.last.epoch()),
@@ -384,6 +387,7 @@ impl Learner {
         core.commit(began_with);
         core.note_leader(now, self.leader);
         // The epoch is established, so its leader's configuration alone is enough from now on.
+        core.take_rival_members(&epoch.configurations);
         core.end_change_of_members(leader_members.as_ref());
         let configurations = match leader_members {
             Some(members) => vec![members],

@@ -144,7 +144,7 @@ impl Leader {
             // An Apache server may acknowledge NEWLEADER before the history is on its disk (zab.md 12).
             learner.acked = learner.acked.max(learner.synced_upto);
         }
-        Event::MemberJoined { server: learner.sid.map(|sid| sid.0), observer: learner.is_observer() }.report();
+        Event::MemberJoined { server: learner.claimed_sid.map(|sid| sid.0), observer: learner.is_observer() }.report();
         let follower = learner.follower();
         let method = learner.synced_by;
         if let Some(sid) = follower
@@ -181,8 +181,9 @@ impl Leader {
     }
 
     /// Commits what a quorum has synced. After a reconfiguration the quorums are different ones, so it is committed by itself.
-    pub(super) fn commit(&mut self, core: &mut Core, now: Now) {
+    pub(in crate::replication::peer) fn commit(&mut self, core: &mut Core, now: Now) {
         self.send_proposals(core);
+        self.review_learners(core);
         while self.takes_writes()
             && let Some(upto) = self.committable(core)
             && upto > core.log.committed
@@ -192,6 +193,7 @@ impl Leader {
                 Some(reconfig) if reconfig <= upto => {
                     self.commit_upto(core, Zxid(reconfig.0 - 1));
                     self.commit_reconfig(core, now, reconfig);
+                    self.review_learners(core);
                 }
                 Some(_) | None => self.commit_upto(core, upto),
             }

@@ -38,14 +38,15 @@ pub(super) struct Duplicate {
 }
 
 impl Leader {
-    /// The earlier connection with this learner's `myid`, if there is one.
-    fn earlier(&self, link: LinkId, info: LearnerInfo) -> Option<LinkId> {
-        earlier_connection(&self.learners, link, sid_of(info))
+    /// The earlier connection with this learner's `myid`, if there is one. A learner that does not count under it displaces nobody.
+    fn earlier(&self, core: &Core, link: LinkId, info: LearnerInfo) -> Option<LinkId> {
+        let sid = self.learners.get(&link)?.accepted_id(sid_of(info), core.membership());
+        earlier_connection(&self.learners, link, sid)
     }
 
     /// Whether a waiting learner can be admitted now.
-    pub(super) fn can_admit_duplicate(&self) -> bool {
-        self.duplicates.iter().any(|(link, later)| self.earlier(*link, later.info).is_none())
+    pub(super) fn can_admit_duplicate(&self, core: &Core) -> bool {
+        self.duplicates.iter().any(|(link, later)| self.earlier(core, *link, later.info).is_none())
     }
 
     /// A learner's connection comes from an address in the `server.N` entry of the `myid` that it is about to name.
@@ -57,7 +58,7 @@ impl Leader {
 
     /// FOLLOWERINFO or OBSERVERINFO.
     pub(super) fn greet(&mut self, core: &mut Core, now: Now, link: LinkId, info: LearnerInfo) -> Outcome {
-        let Some(earlier) = self.earlier(link, info) else { return self.admit(core, now, link, info) };
+        let Some(earlier) = self.earlier(core, link, info) else { return self.admit(core, now, link, info) };
         let is_configured = |link| self.learners.get(&link).is_some_and(|learner| learner.has_configured_address);
         if is_configured(link) && !is_configured(earlier) {
             self.close(
@@ -75,7 +76,7 @@ impl Leader {
     pub(super) fn admit_duplicates(&mut self, core: &mut Core, now: Now) -> Outcome {
         for link in self.duplicates.keys().copied().collect::<Vec<_>>() {
             let Some(later) = self.duplicates.get(&link).copied() else { continue };
-            if let Some(earlier) = self.earlier(link, later.info) {
+            if let Some(earlier) = self.earlier(core, link, later.info) {
                 if now.instant <= self.silence_deadline(core, earlier, later) {
                     self.report_if_proven(core, link, earlier, later);
                     continue;

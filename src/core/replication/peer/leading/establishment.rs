@@ -100,7 +100,7 @@ impl Leader {
             return Ok(());
         }
         let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
-        learner.introduce(info);
+        learner.introduce(info, core.membership());
         let sid = learner.sid;
         let follower = learner.follower();
         let voter = follower.is_some_and(|sid| core.membership().is_voter(sid));

@@ -29,6 +29,8 @@ impl Leader {
             if let Some(sid) = learner.sid {
                 assert!(admitted.insert(sid), "{sid:?} is admitted twice");
             }
+            let accepted = learner.accepted_id(learner.claimed_sid, core.membership());
+            assert!(learner.sid == accepted, "{:?} counts as {:?}", learner.proof, learner.sid);
             assert!(learner.answered_round <= round, "{:?} has answered a round that has not begun", learner.sid);
         }
         for link in self.duplicates.keys() {

@@ -25,7 +25,7 @@ impl Leader {
     /// REFUSE: a learner has txns up to `last` in a history that has diverged from this leader's.
     pub(super) fn refused(&mut self, core: &mut Core, now: Now, link: LinkId, last: Zxid) {
         let Some(learner) = self.learners.get(&link) else { return };
-        let member = learner.sid.map_or(0, |sid| sid.0);
+        let member = learner.claimed_sid.map_or(0, |sid| sid.0);
         let follower = learner.follower();
         self.close(core, link, "it refuses to follow this leader");
         if let Some(follower) = follower

@@ -48,6 +48,11 @@ impl Decision {
         } else {
             self.supporters.remove(&from);
         }
+        self.must_answer(now, from, heard, config)
+    }
+
+    /// Whether a notification asks who leads.
+    pub(super) fn must_answer(&mut self, now: Now, from: Sid, heard: &Notification, config: ElectionConfig) -> bool {
         if heard.state != PeerState::Looking {
             return false;
         }

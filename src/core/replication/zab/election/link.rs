@@ -55,11 +55,13 @@ impl ElectionLink {
 
     /// A connection is needed.
     pub const fn require(&mut self) -> LinkStep {
-        if self.is_connected || std::mem::replace(&mut self.is_dialling, true) {
-            LinkStep::Wait
-        } else {
-            LinkStep::Dial
-        }
+        if self.is_connected { LinkStep::Wait } else { self.require_another() }
+    }
+
+    /// The present connection leads to another host than the server's entry names. That must not keep this server from calling the
+    /// right one.
+    pub const fn require_another(&mut self) -> LinkStep {
+        if std::mem::replace(&mut self.is_dialling, true) { LinkStep::Wait } else { LinkStep::Dial }
     }
 
     /// An attempt to connect has ended, successfully or not. After a failure, the next notification causes another. Returns

@@ -287,7 +287,10 @@ impl LeaderSearch {
                 let may_stand = heard.vote.leader == NO_SERVER && heard.vote.history() > choice.history;
                 heard.vote.round == vote.round && !may_stand || heard.state == PeerState::Looking && !heard.is_voting()
             };
-            agrees(sid) || context.unreachable.contains(&sid) || heard(sid).is_some_and(has_voted)
+            // A connection also ends when it is replaced, so a server with newer data gets the time to come back.
+            let has_newer_data = context.candidacies.get(&sid).is_some_and(|history| *history > choice.history);
+            let is_gone = context.unreachable.contains(&sid) && !has_newer_data;
+            agrees(sid) || is_gone || heard(sid).is_some_and(has_voted)
         };
         let final_at = *self.final_at.get_or_insert(now.instant + context.config.finalize_wait);
         let is_final =

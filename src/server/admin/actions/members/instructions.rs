@@ -112,7 +112,7 @@ fn stop(old: &ServerSpec, live: &Liveness) -> String {
 }
 
 /// The server whose process is not needed after the change.
-fn retired<'a>(change: &MemberChange, before: &'a Ensemble) -> Option<&'a ServerSpec> {
+pub(super) fn retired<'a>(change: &MemberChange, before: &'a Ensemble) -> Option<&'a ServerSpec> {
     let stays = |old: &&ServerSpec| change.joining.as_ref().is_some_and(|new| new.addresses == old.addresses);
     before.server(change.leaving?).filter(|old| !stays(old))
 }

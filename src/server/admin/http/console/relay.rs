@@ -109,8 +109,9 @@ impl Relay {
                 AppList::merge(results.into_iter().filter_map(|(_, list)| serde_json::from_value(list.ok()?).ok()));
             let _gone = self.lines.send(line(&json!({ "merged": merged }))).await;
         } else if self.route.primary() == ListAccess::NAME {
-            let merged =
-                AccessList::merge(results.into_iter().filter_map(|(_, list)| serde_json::from_value(list.ok()?).ok()));
+            let read =
+                |(id, list): (_, Result<_, _>)| (id, list.ok().and_then(|list| serde_json::from_value(list).ok()));
+            let merged = AccessList::merge(results.into_iter().map(read).collect());
             let _gone = self.lines.send(line(&json!({ "merged": merged }))).await;
         } else if self.route.primary() == Rebalance::NAME && changes {
             let mut passes = RebalancePasses::default();

@@ -1,0 +1,74 @@
+//! What this member lets anybody do without a login. It cannot see firewalls, so it goes by its settings and its ACL of `/`.
+
+use crate::client::api::access::{AccessQuestion, Opening};
+use crate::config::{ClientAuth, Config, HostPort, is_loopback};
+use crate::database::auth::Identity;
+use crate::database::tree::ZnodeRef;
+use crate::server::admin::http::lets_strangers_download;
+use crate::server::admin::member_info::{client_ports, non_members};
+use crate::server::admin::view::ServerView;
+use crate::wire::proto::Perms;
+
+pub(super) async fn of_member(view: &ServerView) -> Vec<Opening> {
+    let config = view.settings.get();
+    let mut openings = Vec::new();
+    let mut add = |question, reason: String| openings.push(Opening { question, reason });
+    if let Some(reason) = why_clients_need_no_login(view, &config) {
+        add(AccessQuestion::Connect, reason);
+        add(AccessQuestion::Write, what_strangers_may_write(view).to_owned());
+    }
+    if lets_strangers_download(view, &config.admin).await {
+        let whom =
+            if config.admin.host.as_deref().is_some_and(is_loopback) { "anybody on its host" } else { "anybody" };
+        add(AccessQuestion::Download, format!("sends it to {whom} at the admin port (admin.backup.allowAnonymous)"));
+    }
+    if accepts_any_server(view, &config) {
+        let reason = "accepts any server at the quorum and election ports; only a firewall protects them";
+        add(AccessQuestion::Write, reason.to_owned());
+        add(AccessQuestion::Download, reason.to_owned());
+    }
+    if let Some(warning) = non_members(view) {
+        add(AccessQuestion::Follow, warning.text(|_| false));
+    }
+    openings
+}
+
+fn why_clients_need_no_login(view: &ServerView, config: &Config) -> Option<String> {
+    let [plain, secure] = client_ports(view);
+    let secure = secure.filter(|_| config.tls.client.client_auth != ClientAuth::Need);
+    let is_local = |port: &HostPort| is_loopback(&port.host);
+    let port = [plain, secure].into_iter().flatten().min_by_key(is_local)?;
+    let whom = if is_local(&port) { "any client on its host" } else { "any client" };
+    let database = view.database.read();
+    let auth = database.auth();
+    if auth.admits(&[stranger()]) {
+        Some(format!("accepts {whom}"))
+    } else if auth.digest_enabled && auth.admits(&[Identity::new("digest", "anybody:")]) {
+        Some(format!("accepts {whom} that makes up a digest password"))
+    } else {
+        None
+    }
+}
+
+fn what_strangers_may_write(view: &ServerView) -> &'static str {
+    let database = view.database.read();
+    let auth = database.auth();
+    let may_create = |root: ZnodeRef<'_>| auth.allows_stored(root.stored_acl(), Perms::CREATE, &[stranger()]);
+    if auth.skip_acl {
+        "checks no ACLs (skipACL)"
+    } else if database.tree().find("/").is_some_and(may_create) {
+        "lets such a client create znodes below /, and change those with open ACLs"
+    } else {
+        "lets such a client change the znodes with open ACLs"
+    }
+}
+
+/// What a client has that has not logged in. The address is reserved for documentation, so only a rule for everybody names it.
+fn stranger() -> Identity {
+    Identity::ip([192, 0, 2, 1].into())
+}
+
+fn accepts_any_server(view: &ServerView, config: &Config) -> bool {
+    let demands_login = config.sasl.quorum.enabled && config.sasl.quorum.server_required;
+    view.info.my_id.is_some() && !config.tls.demands_certificates_of_servers() && !demands_login
+}
