@@ -73,6 +73,8 @@ impl World {
             Loss::TextFiles => {
                 remove_text_files(&server.disk);
                 self.locks.has_lost_record = true;
+                // Without the record, nothing may show which members came before a proposal. Then the files count as edited.
+                self.invariants.members.are_files_outdated |= server.members.proposed().is_some();
                 server.committed = Zxid::ZERO;
                 return;
             }

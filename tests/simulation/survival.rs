@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use zkd_core::replication::peer::Mode;
-use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
+use zkd_core::replication::zab::{Ensemble, EnsembleRecord, Membership};
 use zkd_core::wire::ids::Sid;
 
 use super::bit_rot::Rot;
@@ -67,12 +67,13 @@ impl World {
         )
     }
 
-    /// Whether all servers together are no quorum: a reconfiguration has made one indispensable that has lost its data, or too
-    /// many are damaged. Then zkd waits for an operator.
+    /// Whether all servers together are no quorum: a change of members has made one indispensable that has lost its data, or too
+    /// many are damaged, or files were set back behind the data. Then zkd waits for an operator.
     pub(crate) fn is_quorum_lost(&self) -> bool {
         let has_rot = self.servers.iter().any(|server| server.rot != Rot::Never);
-        let is_hopeless = (self.plan.reconfigures || has_rot) && self.servers.iter().any(|server| server.is_lost);
-        is_hopeless
+        let changes_members = self.plan.reconfigures || self.plan.new_lines.is_some();
+        let is_hopeless = (changes_members || has_rot) && self.servers.iter().any(|server| server.is_lost);
+        (is_hopeless || self.invariants.members.are_files_outdated)
             && !self.are_a_quorum(&(0..self.servers.len()).collect())
             && self.now - self.phase_since > self.survival_bound() / 2
     }
@@ -126,6 +127,8 @@ impl World {
         let mut configurations = self.configurations_of(survivors.iter().copied());
         if self.plan.reconfigures {
             configurations.push(self.invariants.members.in_force.clone());
+            let outdated = survivors.iter().filter_map(|node| self.members_with_outdated_files(*node));
+            configurations.extend(outdated.flat_map(Membership::earlier).cloned());
         }
         // Servers that have given way wait for the one with the data.
         let has_data = !self.plan.begins_standalone || survivors.contains(&0);
@@ -143,12 +146,19 @@ impl World {
             && configurations.iter().all(|members| self.is_quorum(members, votes))
     }
 
-    /// Files that were set back look edited. If they leave out most voters of the data, the server needs one that they name.
+    /// Files that were set back look edited. If they leave out most voters of the data, the server needs one that they name, and that has its members.
     fn awaits_newer_members(&self, node: usize, survivors: &BTreeSet<usize>) -> bool {
-        let members = &self.servers[node].members;
-        let is_refusing = self.invariants.members.are_files_outdated && !members.can_reach_earlier_quorums();
-        let mut named = members.committed().voters().map(node_of);
-        is_refusing && !named.all(|other| survivors.contains(&other))
+        let Some(members) = self.members_with_outdated_files(node) else { return false };
+        let mut named = members.committed().servers().map(|(sid, _)| node_of(sid));
+        let in_data = members.earlier().iter().map(Ensemble::version).max().unwrap_or(0);
+        let is_newer = |other: usize| self.servers[other].members.committed().version() >= in_data;
+        !members.can_reach_earlier_quorums() && !named.any(|other| survivors.contains(&other) && is_newer(other))
+    }
+
+    /// What a running server requires, if its files may lack a reconfiguration that is in its log.
+    fn members_with_outdated_files(&self, node: usize) -> Option<&Membership> {
+        let is_relevant = self.invariants.members.are_files_outdated && self.servers[node].process.is_some();
+        self.invariants.role_status[node].membership.as_ref().filter(|_| is_relevant)
     }
 
     fn is_quorum(&self, members: &Ensemble, is_in: impl Fn(Sid) -> bool) -> bool {
