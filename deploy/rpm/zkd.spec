@@ -37,7 +37,7 @@ fi
 %postun
 if [ "$1" -eq 0 ]; then
     [ ! -d /run/systemd/system ] || systemctl daemon-reload || :
-    echo "zkd: the configuration in /etc/zookeeper and the data remain. If you do not need them, delete them."
+    echo "zkd: no configuration and no data were removed."
 fi
 
 %files

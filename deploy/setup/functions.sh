@@ -3,7 +3,8 @@
 # only if they have created both. Other scripts source this file.
 conf=/etc/zookeeper/conf
 data=/var/lib/zookeeper
-# The Debian package keeps the configuration and the data here, and links to them from the two paths above.
+# The Debian package keeps the configuration here, and the data if the purge of Debian's zookeeper would delete them. The two
+# paths above are links then.
 own=/etc/zookeeper/conf_zkd
 kept=/var/lib/zkd
 
@@ -48,6 +49,11 @@ find_other_server() {
             return
         fi
     done
+    # Whatever its ports are, a new server could take one that it needs at its next start. postrm has the same pattern.
+    if grep -qsaE 'org\.apache\.[a-z.]*\.(QuorumPeerMain|ZooKeeperServerMain|ZooKeeperStarter)' /proc/[0-9]*/cmdline; then
+        echo "Apache ZooKeeper is running"
+        return
+    fi
     # zkd would take the port as soon as that server stops, and show its clients an empty database. 0885 is 2181; 0A is LISTEN.
     if grep -qs ':0885 [0-9A-F:]* 0A ' /proc/net/tcp /proc/net/tcp6; then
         echo "a server already listens on port 2181"

@@ -89,6 +89,8 @@ fn the_command_is_zkd_only_if_the_shell_finds_this_binary() {
     symlink(binary(), server.config_file().with_file_name("zkd")).expect("a link");
     server.set_variable("PATH", server.config_file().parent().expect("a directory"));
     server.set_variable("ZKD_IMAGE", "default");
+    // Otherwise the server would search this machine's disks for its data.
+    fs::create_dir_all(server.data_dir().join("version-2")).expect("created");
     server.launch();
     assert_eq!(row(&server, "Try"), format!("zkd status {}", server.client_address()));
     assert!(row(&server, "Note").contains("inside the container"));

@@ -1,8 +1,8 @@
-//! Converts the environment variables of Bitnami's image to a configuration.
+//! Converts the environment variables of Bitnami's image to a configuration. The tag follows its release 3.9.5 of June 2026.
 
 use std::path::Path;
 
-use super::image::Tag;
+use super::image::{Image, Tag};
 use super::variables::{ContainerConfig, Variables};
 use crate::apache::script::setting;
 use crate::config::key_of_variable;
@@ -116,7 +116,13 @@ pub(super) fn container_config(variables: &Variables, tag: Tag) -> Result<Contai
     }
     let get = |name: &str, default: &str| variables.get(name).unwrap_or(default).to_owned();
     let yes = |name: &str| variables.is_yes(name).to_string();
-    let port = Some(get("ZOO_PORT_NUMBER", "2181")).filter(|port| port != NO_PORT);
+    let mut warnings = Vec::new();
+    let mut port = Some(get("ZOO_PORT_NUMBER", "2181")).filter(|port| port != NO_PORT);
+    if has_only_tls(variables, tag)?
+        && let Some(closed) = port.take()
+    {
+        warnings.push(format!("with TLS, the plaintext port is closed; to open it, set ZOO_CFG_clientPort={closed}"));
+    }
     let mut lines = Lines(Vec::new());
     for (key, name, default) in PLAIN {
         lines.set(key, get(name, default));
@@ -128,12 +134,9 @@ pub(super) fn container_config(variables: &Variables, tag: Tag) -> Result<Contai
     lines.extend(port.iter().map(|port| format!("clientPort={port}")));
     lines.set("reconfigEnabled", yes("ZOO_RECONFIG_ENABLED"));
     lines.set("quorumListenOnAllIPs", yes("ZOO_LISTEN_ALLIPS_ENABLED"));
-    lines.set("admin.enableServer", yes("ZOO_ENABLE_ADMIN_SERVER"));
+    lines.admin_server(variables, tag);
     lines.set("electionPortBindRetry", "0".to_owned());
     lines.extend(servers(variables, port.as_deref())?);
-    if let Some(address) = variables.get("ZOO_ADMIN_SERVER_ADDRESS") {
-        lines.set("admin.serverAddress", address.to_owned());
-    }
     if let Some(role) = variables.get("ZOO_PEER_TYPE") {
         lines.set("peerType", role.to_owned());
     }
@@ -184,7 +187,6 @@ pub(super) fn container_config(variables: &Variables, tag: Tag) -> Result<Contai
         }
     }
     lines.extend(get("ZOO_CFG_EXTRA", "").split_whitespace().map(str::to_owned));
-    let mut warnings = Vec::new();
     if asks && setting(&lines.0.join("\n"), "sessionRequireClientSASLAuth").as_deref() != Some("true") {
         let text =
             "clients need no login, and zkd sets no ACL on / as Bitnami's image does; on new data, set it yourself";
@@ -199,6 +201,14 @@ pub(super) fn container_config(variables: &Variables, tag: Tag) -> Result<Contai
     });
     let client_lines = if port.is_none() { client_lines(&lines.0)? } else { Vec::new() };
     Ok(ContainerConfig { lines: lines.0, my_id, first_id: first_id.transpose()?, client_lines, logins, warnings })
+}
+
+/// Whether the image would have no plaintext port. The members of an ensemble have one in their entries.
+fn has_only_tls(variables: &Variables, tag: Tag) -> Result<bool, String> {
+    Ok(tag == Tag::Of(Image::Bitnami)
+        && variables.is_yes("ZOO_TLS_CLIENT_ENABLE")
+        && variables.get("ZOO_CFG_clientPort").is_none()
+        && servers(variables, None)?.is_empty())
 }
 
 /// The key of zoo.cfg for the rest of a variable's name. Some keys have underscores of their own.
@@ -249,6 +259,16 @@ impl Lines {
 
     fn extend(&mut self, lines: impl IntoIterator<Item = String>) {
         self.0.extend(lines);
+    }
+
+    /// Probes of older images need an admin server, and the newest keep other hosts away from it.
+    fn admin_server(&mut self, variables: &Variables, tag: Tag) {
+        let is_model = tag == Tag::Of(Image::Bitnami);
+        let is_default = is_model && variables.get("ZOO_ENABLE_ADMIN_SERVER").is_none();
+        self.set("admin.enableServer", (is_default || variables.is_yes("ZOO_ENABLE_ADMIN_SERVER")).to_string());
+        if let Some(address) = variables.get("ZOO_ADMIN_SERVER_ADDRESS").or_else(|| is_model.then_some("127.0.0.1")) {
+            self.set("admin.serverAddress", address.to_owned());
+        }
     }
 
     /// Adds the TLS settings for clients or for the quorum. `side` is a part of the variables' names, `prefix` of the keys.
@@ -404,6 +424,27 @@ mod tests {
         let client = ClientConfig::parse("", Vec::new(), Some(("client.cfg", &lines))).expect("readable");
         assert_eq!((client.secure, client.servers.as_deref()), (true, Some("localhost:3181")));
         assert!(container_config(&closed[..2]).expect_err("refused").contains("needs ZOO_TLS_CLIENT_ENABLE"));
+    }
+
+    #[test]
+    fn the_tag_keeps_closed_what_its_model_does() {
+        let tls = [
+            ("ZKD_IMAGE", "bitnami"),
+            ("ZOO_TLS_CLIENT_ENABLE", "yes"),
+            ("ZOO_TLS_CLIENT_KEYSTORE_FILE", "/k"),
+            ("ZOO_TLS_CLIENT_TRUSTSTORE_FILE", "/t"),
+        ];
+        let value = |more: &[(&str, &str)], key: &str| {
+            let settings = container_config(&[&tls[..], more].concat()).expect("understood");
+            setting(&settings.lines.join("\n"), key).unwrap_or_default()
+        };
+        assert_eq!(value(&[], "clientPort"), "");
+        assert_eq!(value(&[("ZOO_CFG_clientPort", "2181")], "clientPort"), "2181");
+        assert_eq!(value(&[("ZOO_SERVERS", "a:1:2,b:1:2")], "clientPort"), "2181");
+        assert_eq!(value(&[("ZKD_IMAGE", "default"), OPEN], "clientPort"), "2181");
+        assert_eq!([value(&[], "admin.enableServer"), value(&[], "admin.serverAddress")], ["true", "127.0.0.1"]);
+        assert_eq!(value(&[("ZOO_ADMIN_SERVER_ADDRESS", "0.0.0.0")], "admin.serverAddress"), "0.0.0.0");
+        assert_eq!(value(&[("ZOO_ENABLE_ADMIN_SERVER", "no")], "admin.enableServer"), "false");
     }
 
     #[test]

@@ -11,18 +11,22 @@ use anyhow::{Context, bail};
 use super::directories::Directories;
 use super::environment::Environment;
 use super::image::{Image, Tag};
+use super::mounted_databases::database_files;
 use super::variables::ContainerConfig;
 use super::{confluent, logins, user, warn};
 use crate::apache::script::setting;
+use crate::config::has_secret;
 use crate::server::config_files::read;
 
 pub(super) const JAAS_KEY: &str = "java.security.auth.login.config";
 const JAAS_FILE: &str = "zoo_jaas.conf";
 const CLIENT_FILE: &str = "client.cfg";
+/// Begins a file that is written anew at every start, so that the next start knows it from a mounted one.
+const HEADER: &str = "# The container writes this file at every start.\n";
 
 pub(super) struct ConfigFiles {
     pub(super) dir: PathBuf,
-    /// The configuration file, in `dir`.
+    /// The configuration file. It is in `dir`, unless the command names another.
     pub(super) config: PathBuf,
     /// The JAAS configuration with the variables' passwords, if the configuration names none.
     pub(super) default_jaas: Option<PathBuf>,
@@ -34,7 +38,7 @@ pub(super) fn write(
     settings: &ContainerConfig,
 ) -> anyhow::Result<ConfigFiles> {
     let config = config_file(environment);
-    let generated = text_of(&config, directories, settings);
+    let generated = text_of(environment, &config, directories, settings);
     let existing = if config.is_file() { Some(read(&config)?) } else { None };
     let mut default_jaas = None;
     match existing {
@@ -45,7 +49,9 @@ pub(super) fn write(
             default_jaas = complete_existing(environment, &config, &text, settings)?;
         }
         replaced => {
-            if let Some(key) = logins::dropped_demand(&replaced.unwrap_or_default(), &generated) {
+            // A command that has appended to this container's own file does so again.
+            let mounted = replaced.filter(|text| !text.starts_with(HEADER));
+            if let Some(key) = logins::dropped_demand(&mounted.unwrap_or_default(), &generated) {
                 bail!(
                     "{} demands a login with {key}, but it is replaced at every start, so the server is not started; mount it at {} \
                      instead",
@@ -60,11 +66,27 @@ pub(super) fn write(
             if !settings.client_lines.is_empty() {
                 write_private(environment, &config.with_file_name(CLIENT_FILE), &joined(&settings.client_lines))?;
             }
-            write_private(environment, &config, &generated)?;
+            write_with_mode(environment, &config, &generated, mode_of_config(environment, &generated))?;
         }
     }
     let dir = config.parent().map(Path::to_owned).unwrap_or_default();
     Ok(ConfigFiles { dir, config, default_jaas })
+}
+
+/// Checks the file that follows Bitnami's `run.sh` like a mounted zoo.cfg. As for zkServer.sh, a bare name is beside the `usual` one.
+pub(super) fn use_named(
+    environment: &Environment,
+    directories: &Directories,
+    settings: &ContainerConfig,
+    usual: ConfigFiles,
+    named: &Path,
+) -> anyhow::Result<ConfigFiles> {
+    let is_bare = named.components().count() == 1;
+    let config = if is_bare { usual.dir.join(named) } else { named.to_owned() };
+    let text = read(&config)?;
+    check_existing(environment, &config, &text, directories, settings)?;
+    let default_jaas = complete_existing(environment, &usual.config, &text, settings)?;
+    Ok(ConfigFiles { config, default_jaas, ..usual })
 }
 
 /// The property with which zkCli.sh logs in as `ZOO_CLIENT_USER`, as in Bitnami's image. `docker exec` bypasses the entry point,
@@ -90,14 +112,30 @@ fn config_file(environment: &Environment) -> PathBuf {
     if is_usual { usual.to_owned() } else { Path::new(environment.official_directory("ZOO_CONF_DIR")).join("zoo.cfg") }
 }
 
-fn text_of(config: &Path, directories: &Directories, settings: &ContainerConfig) -> String {
-    let mut lines = vec![format!("dataDir={}", directories.data.display())];
-    lines.extend(directories.log.iter().map(|dir| format!("dataLogDir={}", dir.display())));
+fn text_of(environment: &Environment, config: &Path, directories: &Directories, settings: &ContainerConfig) -> String {
+    let mut lines = directory_lines(environment, directories, settings);
     if settings.logins.is_some() {
         lines.push(format!("{JAAS_KEY}={}", config.with_file_name(JAAS_FILE).display()));
     }
     lines.extend(settings.lines.iter().cloned());
-    joined(&lines)
+    let header = if environment.tag == Tag::Of(Image::Confluent) { HEADER } else { "" };
+    format!("{header}{}", joined(&lines))
+}
+
+fn directory_lines(environment: &Environment, directories: &Directories, settings: &ContainerConfig) -> Vec<String> {
+    let log_line = |dir: &PathBuf| format!("dataLogDir={}", dir.display());
+    // Among Confluent's settings only a template has a dataDir, and a template is the whole file.
+    if environment.image == Image::Confluent
+        && let Some(data) = setting(&joined(&settings.lines), "dataDir")
+    {
+        // Earlier releases added the directory for the logs, so their logs are there.
+        let has_logs = |dir: &Path| database_files(dir).iter().any(|name| name.starts_with("log."));
+        let used = directories.log.iter().filter(|dir| has_logs(dir) && !has_logs(Path::new(&data)));
+        return used.map(log_line).collect();
+    }
+    let mut lines = vec![format!("dataDir={}", directories.data.display())];
+    lines.extend(directories.log.iter().map(log_line));
+    lines
 }
 
 fn joined(lines: &[String]) -> String {
@@ -209,12 +247,23 @@ fn complete_existing(
     Ok(Some(jaas_file))
 }
 
-/// The files can contain passwords, so none is world-readable.
+/// In the official image a health check runs as root, which may lack the capability to read other users' files.
+fn mode_of_config(environment: &Environment, text: &str) -> u32 {
+    let starts_as_root = matches!(environment.tag, Tag::Default | Tag::Of(Image::Official));
+    let has_secrets = text.lines().filter_map(|line| line.split_once('=')).any(|(key, value)| has_secret(key, value));
+    if starts_as_root && !has_secrets { 0o644 } else { 0o640 }
+}
+
+/// For a file with passwords.
 fn write_private(environment: &Environment, path: &Path, text: &str) -> anyhow::Result<()> {
+    write_with_mode(environment, path, text, 0o640)
+}
+
+fn write_with_mode(environment: &Environment, path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
     let failed = || user::cannot_write(environment, path);
     let owner = user::owner(path);
     let mut file =
-        fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o640).open(path).with_context(failed)?;
+        fs::OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path).with_context(failed)?;
     if rustix::process::geteuid().is_root() {
         // A shell that root runs may go on to start the server as the directory's owner. Without capabilities, it stays root.
         let _stays_root = fchown(&file, owner, None);

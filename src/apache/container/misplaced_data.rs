@@ -1,6 +1,5 @@
 //! Keeps a server from starting on an empty database while its data are elsewhere, or are meant to be.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
@@ -8,6 +7,7 @@ use anyhow::bail;
 use super::directories::{Directories, was_used};
 use super::environment::Environment;
 use super::image::{Image, Tag};
+use super::mounted_databases::{Search, database_files, file_names, has_data, search};
 use super::mounts::{Mounts, Storage, resolved};
 use crate::disk::VERSION_DIR;
 use crate::terminal::safe_text::Safe;
@@ -46,6 +46,10 @@ fn refuse_other_directories(environment: &Environment, own: &Directories, mounts
             start_empty(own)
         );
     }
+    // A server that has run here was told to start beside that database, or its volumes were like this under Apache.
+    if !was_used(&own.data) {
+        refuse_mounted_database(own, mounts)?;
+    }
     if mounts.storage(&own.data) == Storage::Volume {
         return Ok(());
     }
@@ -63,6 +67,27 @@ fn refuse_other_directories(environment: &Environment, own: &Directories, mounts
     Ok(())
 }
 
+fn refuse_mounted_database(own: &Directories, mounts: &Mounts) -> anyhow::Result<()> {
+    for volume in mounts.volumes() {
+        match search(volume) {
+            Search::Found(other) => bail!(
+                "{} has no data, but {} has, so the server is not started; if they are this server's, {}; they may also be a \
+                 backup or another server's: {}",
+                own.data.display(),
+                other.display(),
+                where_to_mount(own),
+                start_empty(own)
+            ),
+            Search::TooLarge => {
+                let volume = volume.display().to_string();
+                tracing::warn!("the server starts empty, and has not searched all of {} for its data", Safe(&volume));
+            }
+            Search::Nothing => {}
+        }
+    }
+    Ok(())
+}
+
 fn other_directories(environment: &Environment, own: &Directories) -> Vec<OtherDirectory> {
     let mut others = Vec::new();
     for image in Image::ALL {
@@ -75,27 +100,22 @@ fn other_directories(environment: &Environment, own: &Directories) -> Vec<OtherD
         let value = environment.variables.get(name).or_else(|| environment.ignored.get(name));
         others.extend(value.map(|dir| OtherDirectory { path: dir.into(), image: None }));
     }
-    // A volume that was made for a directory above or below the one at which it is mounted now.
-    for dir in own.all() {
-        for ancestor in dir.ancestors().filter(|ancestor| ancestor.parent().is_some()) {
-            let near = ["", "data", "zookeeper/data"].map(|below| ancestor.join(below));
-            others.extend(
-                near.into_iter().filter(|path| has_data(path)).map(|path| OtherDirectory { path, image: None }),
-            );
-        }
-    }
     others.retain(|other| own.all().all(|dir| resolved(dir) != resolved(&other.path)));
     others
 }
 
 fn remedy(environment: &Environment, own: &Directories, other: &OtherDirectory) -> String {
-    let mut dirs: Vec<_> = own.all().map(|dir| dir.display().to_string()).collect();
-    dirs.dedup();
-    let mount = format!("mount the volumes at {}", dirs.join(" and "));
+    let mount = where_to_mount(own);
     match other.image {
         Some(image) if environment.tag != Tag::Of(image) => format!("{mount}, or, {}", image.advice()),
         Some(_) | None => mount,
     }
+}
+
+fn where_to_mount(own: &Directories) -> String {
+    let mut dirs: Vec<_> = own.all().map(|dir| dir.display().to_string()).collect();
+    dirs.dedup();
+    format!("mount the volumes at {}", dirs.join(" and "))
 }
 
 fn start_empty(own: &Directories) -> String {
@@ -146,21 +166,6 @@ fn warn_of_missing_volume(environment: &Environment, own: &Directories, mounts: 
     }
 }
 
-/// Whether the directory has a transaction log or a snapshot. `snapshot.0` is the empty database.
-fn has_data(dir: &Path) -> bool {
-    let is_data = |name: &String| name.starts_with("log.") || name.starts_with("snapshot.") && name != "snapshot.0";
-    database_files(dir).iter().any(is_data)
-}
-
 fn is_new_volume(dir: &Path) -> bool {
     file_names(dir).iter().all(|name| USUAL_FILES.contains(&name.as_str()) || name.starts_with('.'))
-}
-
-fn database_files(dir: &Path) -> Vec<String> {
-    file_names(&dir.join(VERSION_DIR))
-}
-
-fn file_names(dir: &Path) -> Vec<String> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
 }

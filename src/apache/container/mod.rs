@@ -13,6 +13,7 @@ mod ignored;
 mod image;
 mod logins;
 mod misplaced_data;
+mod mounted_databases;
 mod mounts;
 mod official;
 mod server_id;
@@ -47,7 +48,7 @@ pub(crate) struct ContainerArgs {
     pub(crate) command: Vec<OsString>,
 }
 
-/// The programs that start the server in other images. They are replaced by the default command.
+/// The programs that start the server in other images. They are replaced by the default command, and pass their arguments on.
 const STARTERS: [&str; 3] = ["/run.sh", "/opt/bitnami/scripts/zookeeper/run.sh", "/etc/confluent/docker/run"];
 
 /// The entry point.
@@ -79,13 +80,14 @@ pub(crate) fn check_server(config: &Config) -> anyhow::Result<()> {
 
 /// Returns only if it fails.
 fn write_files_and_execute(command: &[OsString]) -> anyhow::Result<Infallible> {
-    let default = ["zkServer.sh".into(), "start-foreground".into()];
     let is_default = command.first().is_none_or(|word| STARTERS.iter().any(|starter| word == starter));
+    let arguments = command.get(1..).unwrap_or_default();
+    let default = [&["zkServer.sh".into(), "start-foreground".into()], arguments].concat();
     let words = if is_default { &default } else { command };
     let environment = Environment::read()?;
     let directories = Directories::of(&environment, &Mounts::read());
     if script_names::is_server(name(&words[0])) {
-        user::leave_root(&environment, &directories, words)?;
+        user::leave_root(&environment, &directories, command)?;
     }
     // With Confluent's tag, `start_like_kafka` follows, and names them.
     if environment.tag != Tag::Of(Image::Confluent) {
@@ -93,7 +95,10 @@ fn write_files_and_execute(command: &[OsString]) -> anyhow::Result<Infallible> {
     }
     let settings = environment.container_config().map_err(anyhow::Error::msg)?;
     settings.warnings.iter().for_each(|warning| warn(warning));
-    let files = config_files::write(&environment, &directories, &settings)?;
+    let mut files = config_files::write(&environment, &directories, &settings)?;
+    if is_default && let Some(named) = arguments.first() {
+        files = config_files::use_named(&environment, &directories, &settings, files, Path::new(named))?;
+    }
     server_id::write(&environment, &directories.data, &files.config, &settings)?;
 
     let mut command = command_of(words)?;

@@ -49,6 +49,13 @@ impl Mounts {
         Self(mounts)
     }
 
+    /// Where volumes are mounted, named or not.
+    pub(super) fn volumes(&self) -> impl Iterator<Item = &Path> {
+        let is_kernels = |point: &Path| ["/dev", "/proc", "/sys"].iter().any(|dir| point.starts_with(dir));
+        let volumes = self.0.iter().filter(|mount| matches!(mount.storage, Storage::Volume | Storage::UnnamedVolume));
+        volumes.map(|mount| mount.point.as_path()).filter(move |point| !is_kernels(point))
+    }
+
     /// The directory need not exist yet.
     pub(super) fn storage(&self, dir: &Path) -> Storage {
         let dir = resolved(dir);

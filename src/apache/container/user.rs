@@ -114,10 +114,13 @@ fn give(path: &Path, user: User) -> io::Result<()> {
     if metadata.uid() != user.uid {
         lchown(path, Some(user.uid), None)?;
     }
-    if metadata.is_dir() {
-        for entry in fs::read_dir(path)? {
-            give(&entry?.path(), user)?;
-        }
+    if !metadata.is_dir() {
+        return Ok(());
     }
-    Ok(())
+    match fs::read_dir(path) {
+        Ok(mut entries) => entries.try_for_each(|entry| give(&entry?.path(), user)),
+        // Without CAP_DAC_OVERRIDE, root may not look into a directory that the server has made.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && metadata.uid() == user.uid => Ok(()),
+        Err(error) => Err(error),
+    }
 }

@@ -62,7 +62,7 @@ impl UsedPath {
     }
 
     /// `None` if it does not exist.
-    fn find(named: &Path) -> Option<Self> {
+    pub(super) fn find(named: &Path) -> Option<Self> {
         let path = fs::canonicalize(named).ok()?;
         let mut links = Vec::new();
         let mut unresolved = vec![std::path::absolute(named).ok()?];
@@ -81,6 +81,11 @@ impl UsedPath {
         Some(Self { path, links, is_written: false })
     }
 
+    /// The links on the way, and the path itself.
+    pub(super) fn places(&self) -> impl Iterator<Item = &PathBuf> {
+        self.links.iter().chain([&self.path])
+    }
+
     fn written(self) -> Self {
         Self { is_written: true, ..self }
     }
@@ -92,7 +97,7 @@ impl UsedPath {
     /// The directives that the unit needs so that its sandbox allows this use.
     pub(super) fn sandbox_override(&self, unit: &ServiceUnit) -> Vec<String> {
         let mut lines = Vec::new();
-        for place in self.links.iter().chain([&self.path]) {
+        for place in self.places() {
             lines.extend(lines_that_show(unit, place));
         }
         if self.is_written && is_read_only(unit, &self.path) {
@@ -109,7 +114,7 @@ impl UsedPath {
             // An access control list may allow more than the mode.
             is_denied && access_control_list(path).is_none()
         };
-        for place in self.links.iter().chain([&self.path]) {
+        for place in self.places() {
             if place.ancestors().skip(1).any(|dir| lacks(dir, ENTER)) {
                 return Some(place.clone());
             }

@@ -23,7 +23,7 @@ const MAIN_CLASSES: [&str; 4] =
 /// The configuration of Debian's package.
 pub(super) const DEBIAN_CONFIG: &str = "/etc/zookeeper/conf/zoo.cfg";
 /// The script of its service.
-const DEBIAN_SCRIPT: &str = "/etc/init.d/zookeeper";
+pub(super) const DEBIAN_SCRIPT: &str = "/etc/init.d/zookeeper";
 /// The unit that systemd makes of that script.
 pub(super) const DEBIAN_UNIT: &str = "zookeeper.service";
 /// The files that the script sources, in this order.

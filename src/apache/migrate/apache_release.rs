@@ -120,19 +120,11 @@ pub(super) struct ServerAnswer {
 impl ServerAnswer {
     /// Asks only a plaintext port that this process has. Nothing is known without one, or while the server has no leader.
     pub(super) fn ask(process: &RunningProcess, config: &Config) -> Self {
-        let own_entry = config.my_id.and_then(|id: Sid| config.members.servers.get(&id)?.client.as_ref());
-        let endpoint = match (config.client_port, own_entry) {
-            (Some(port), _) => Endpoint::on_this_machine(config.client_host.as_deref(), port),
-            (None, Some(address)) => Endpoint::on_this_machine(Some(&address.host), address.port),
-            (None, None) => return Self::default(),
-        };
+        let Some(endpoint) = client_endpoint(config) else { return Self::default() };
         if !process.shares_network() || !process.listens_on(endpoint.port) {
             return Self::default();
         }
-        let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
-            return Self::default();
-        };
-        let text = runtime.block_on(four_letter_word(&endpoint, b"srvr", ANSWER_TIMEOUT)).unwrap_or_default();
+        let text = srvr(&endpoint);
         let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
         Self {
             release: field("Zookeeper version: ").and_then(ApacheRelease::parse),
@@ -140,6 +132,27 @@ impl ServerAnswer {
             last_zxid: field("Zxid: 0x").and_then(Zxid::from_digits),
         }
     }
+
+    /// Whether the server at this configuration's plaintext port is Apache, whichever process it is.
+    pub(super) fn is_apache_at_port(config: &Config) -> bool {
+        let text = client_endpoint(config).as_ref().map(srvr).unwrap_or_default();
+        text.lines().any(|line| line.starts_with("Zookeeper version: ") && !line.contains("-zkd"))
+    }
+}
+
+fn client_endpoint(config: &Config) -> Option<Endpoint> {
+    let own_entry = config.my_id.and_then(|id: Sid| config.members.servers.get(&id)?.client.as_ref());
+    match (config.client_port, own_entry) {
+        (Some(port), _) => Some(Endpoint::on_this_machine(config.client_host.as_deref(), port)),
+        (None, Some(address)) => Some(Endpoint::on_this_machine(Some(&address.host), address.port)),
+        (None, None) => None,
+    }
+}
+
+/// Empty without a response.
+fn srvr(endpoint: &Endpoint) -> String {
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return String::new() };
+    runtime.block_on(four_letter_word(endpoint, b"srvr", ANSWER_TIMEOUT)).unwrap_or_default()
 }
 
 /// The znodes that a client without a login may not read.

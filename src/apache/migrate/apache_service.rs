@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 
 use super::apache_launch::{DEBIAN_CONFIG, DEBIAN_UNIT, is_main_class};
 use super::processes::{Invocation, file_name, is_same_file};
-use super::units::ServiceUnit;
+use super::units::{ServiceUnit, text_of};
 use super::zkd_launch::is_zkd;
 
-/// Directives with which a unit starts another one, or stops with it.
-pub(super) const DEPENDENCIES: [&str; 4] = ["Requires", "Wants", "BindsTo", "PartOf"];
+/// The dependencies that can be moved to zkd's unit while both services run. With `BindsTo`, the dependant would stop at once.
+pub(super) const DEPENDENCIES: [&str; 3] = ["Requires", "Wants", "PartOf"];
+/// Directives that name another unit, but neither start it nor stop with it.
+const HARMLESS: [&str; 4] = ["After", "Before", "Conflicts", "Description"];
 /// A wrapper around Apache's script is shorter.
 const SCRIPT_BYTES_MAX: u64 = 64 << 10;
 
@@ -19,15 +21,17 @@ pub(super) fn starts_apache(command: &Invocation) -> bool {
     if is_zkd(command) {
         return false;
     }
-    let names_start = |text: &str| {
-        let mut words = text.split(|c: char| c.is_whitespace() || "\"'".contains(c));
-        words.any(|word| {
-            let name = file_name(word);
-            is_main_class(word) || name == "zkServer.sh" || name.starts_with("zookeeper-server-start")
-        })
-    };
     let scripts = command.words.iter().filter_map(|word| script_text(&command.path(word)));
     command.words.iter().cloned().chain(scripts).any(|text| names_start(&text))
+}
+
+/// Whether a text has Apache's main class, or one of the scripts that start it.
+pub(super) fn names_start(text: &str) -> bool {
+    let mut words = text.split(|c: char| c.is_whitespace() || "\"'".contains(c));
+    words.any(|word| {
+        let name = file_name(word);
+        is_main_class(word) || name == "zkServer.sh" || name.starts_with("zookeeper-server-start")
+    })
 }
 
 fn script_text(file: &Path) -> Option<String> {
@@ -39,7 +43,7 @@ fn script_text(file: &Path) -> Option<String> {
     text.starts_with("#!").then_some(text)
 }
 
-/// Whether to stop the service in which Apache runs means to stop Apache, and nothing else.
+/// Whether the service in which Apache runs is meant for it, unlike that of a supervisor or of cron.
 pub(super) fn is_own_unit(name: &str, units: &[ServiceUnit]) -> bool {
     let lower_case = name.to_ascii_lowercase();
     if lower_case.contains("zookeeper") || lower_case.starts_with("zk") {
@@ -78,4 +82,57 @@ pub(super) fn files_of_dependants(name: &str, units: &[ServiceUnit]) -> Vec<Path
     files.sort();
     files.dedup();
     files
+}
+
+/// A file below `root` that ties a unit to the unit `name` in another way than [`files_of_dependants`] do.
+pub(super) fn unknown_dependency(root: &Path, name: &str, units: &[ServiceUnit]) -> Option<PathBuf> {
+    let understood = files_of_dependants(name, units);
+    let own = units.iter().find(|unit| unit.name == name).map(|unit| unit.files.as_slice()).unwrap_or_default();
+    let is_among = |file: &Path, files: &[PathBuf]| files.iter().any(|other| is_same_file(file, other));
+    ServiceUnit::all_files(root).into_iter().find(|file| {
+        let directory = file.parent().unwrap_or(root).to_string_lossy();
+        let is_dependency = [".wants", ".requires", ".upholds"].iter().any(|ending| directory.ends_with(ending));
+        if is_dependency {
+            return file.ends_with(name) && !directory.ends_with(".target.wants");
+        }
+        let can_move = is_among(file, &understood);
+        let is_unknown = |key: &str| !(HARMLESS.contains(&key) || can_move && DEPENDENCIES.contains(&key));
+        !is_among(file, own) && text_of(file).is_some_and(|text| keys_that_name(&text, name).any(is_unknown))
+    })
+}
+
+/// The directives of a unit file that have `name` among their words. A line that continues another is a key of its own.
+fn keys_that_name<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
+    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
+    let naming = lines.filter(move |line| line.split(['=', ' ', '\t']).any(|word| word == name));
+    naming.map(|line| line.split('=').next().unwrap_or(line).trim())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn only_plain_dependencies_of_services_are_understood() {
+        for (file, text, is_understood) in [
+            ("kafka.service", "Requires=network.target zk.service\nAfter=zk.service", true),
+            ("kafka.service", "# BindsTo=zk.service\nBindsTo=other-zk.service", true),
+            ("multi-user.target.wants/zk.service", "", true),
+            ("kafka.service", "BindsTo=zk.service", false),
+            ("kafka.service", "Requires=zk.service\nRequisite=zk.service", false),
+            ("kafka.service", "Requires=network.target \\\n zk.service", false),
+            ("kafka@.service", "Requires=zk.service", false),
+            ("kafka.target", "Wants=zk.service", false),
+            ("kafka.service.requires/zk.service", "", false),
+        ] {
+            let root = tempfile::tempdir().expect("a directory");
+            let path = root.path().join("etc/systemd/system").join(file);
+            fs::create_dir_all(path.parent().expect("below the root")).expect("created");
+            fs::write(&path, format!("[Unit]\n{text}\n")).expect("written");
+            let found = unknown_dependency(root.path(), "zk.service", &ServiceUnit::all(root.path()));
+            assert_eq!(found, (!is_understood).then_some(path), "{file}: {text}");
+        }
+    }
 }

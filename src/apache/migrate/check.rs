@@ -129,15 +129,12 @@ impl Takeover<'_> {
         match self.subject {
             _ if report.lacks_data => {}
             _ if !report.ready => report.next = self.steps_to_get_ready(overrides),
-            Subject::Apache => {
-                report.next = self.steps_to_migrate(config);
-                report.back = self.steps_to_roll_back();
-            }
+            Subject::Apache => self.add_steps_to_migrate(config, report),
             Subject::RunningZkd => {
                 report.next =
                     vec!["# zkd already runs on these data; to change its release, see docs/upgrading.md".to_owned()];
-                if self.apaches_service().is_some() {
-                    report.back = self.steps_to_roll_back();
+                if let Some(switch) = self.switch() {
+                    report.back = self.steps_to_roll_back(switch);
                 }
             }
             Subject::StoppedZkd | Subject::File => report.next = vec![self.step_to_start()],
@@ -227,6 +224,8 @@ impl Takeover<'_> {
             {
                 report.problems.insert(0, warning);
             }
+        } else {
+            report.problems.extend(live_data::unseen_server(config));
         }
         let release = answer.release.or_else(|| ApacheRelease::of_files(&self.apache));
         report.apache_release = release.map(|release| release.to_string());

@@ -1,4 +1,4 @@
-//! Finds cron jobs and systemd services that delete a server's files by their own rule.
+//! Finds cron jobs and systemd services that delete a server's files by their own rule, and cron jobs that watch Apache's process.
 //!
 //! Apache's rule of thumb, to keep the newest three snapshots and logs, does not hold for zkd, which has several logs for one
 //! snapshot. zkCleanup.sh and `PurgeTxnLog` are safe.
@@ -19,8 +19,11 @@ const PLACES: [&str; 10] = [
     "etc/crontabs",
     "var/spool/cron",
     "var/spool/cron/crontabs",
-    "etc/systemd/system",
+    UNITS,
 ];
+const UNITS: &str = "etc/systemd/system";
+/// Apache's main class, as `ps` and `jps` show it.
+const APACHES_PROCESS: &str = "QuorumPeerMain";
 /// Words with which a command removes the files that it is given, or replaces them by others.
 const REMOVING_WORDS: [&str; 13] = [
     "rm",
@@ -46,18 +49,36 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 /// A warning for each job below `root` that removes snapshots or logs of `data_dirs`, itself or in a script that it calls.
 pub(super) fn warnings(root: &Path, data_dirs: &[&Path]) -> Vec<String> {
     let data_dirs: Vec<_> = data_dirs.iter().flat_map(|dir| [dir.to_path_buf(), real_path(root, dir)]).collect();
-    let is_cleanup = |file: &PathBuf| {
+    let is_cleanup = |file: &&PathBuf| {
         JobReader { root, data_dirs: &data_dirs, variables: BTreeSet::new(), dir: None, may_call: true }
             .removes_data(&commands(file))
     };
-    let warning = |file: PathBuf| {
+    let warning = |file: &PathBuf| {
         format!(
             "{} seems to delete snapshots or logs. zkd writes several logs for one snapshot, so a job that keeps a number of \
              files, or the files of some days, can delete what a start needs; replace it by autopurge.purgeInterval or zkCleanup.sh",
             file.display()
         )
     };
-    PLACES.iter().flat_map(|place| files_at(&root.join(place))).filter(is_cleanup).map(warning).collect()
+    let jobs: Vec<_> = PLACES.iter().flat_map(|place| files_at(&root.join(place))).collect();
+    let watchdogs = jobs.iter().filter(|file| !file.starts_with(root.join(UNITS)) && names_process(root, file));
+    let watchdogs = watchdogs.map(|file| {
+        format!(
+            "{} seems to look for the process {APACHES_PROCESS}, but zkd's is called zkd; let it ask `zkServer.sh status`",
+            file.display()
+        )
+    });
+    jobs.iter().filter(is_cleanup).map(warning).chain(watchdogs).collect()
+}
+
+/// Whether a job, or a script that it calls, has the name of Apache's process.
+fn names_process(root: &Path, job: &Path) -> bool {
+    let text = commands(job).replace(';', " ");
+    let called = words(&text).filter_map(|word| word.strip_prefix('/')).map(|path| root.join(path));
+    let mut scripts = called.filter(|file| is_script(file) && !file.ends_with("zkServer.sh"));
+    // `[Q]uorumPeerMain` keeps grep from finding itself.
+    let has_name = |text: &str| text.replace(['[', ']'], "").contains(APACHES_PROCESS);
+    has_name(&text) || scripts.any(|file| has_name(&commands(&file)))
 }
 
 /// Follows the data directories through a crontab, a unit or a shell script, roughly.
@@ -227,6 +248,13 @@ mod tests {
             assert!(is_named("etc/cron.daily/zk", &format!("#!/bin/sh\n{script}\n")), "{script}");
         }
         assert!(is_named("etc/systemd/system/clean.service", "[Service]\nExecStart=/opt/clean.sh /data/zk/\n"));
+    }
+
+    #[test]
+    fn cron_jobs_that_look_for_apaches_process_are_named() {
+        assert!(is_named("etc/cron.d/zk", "* * * * * root ps ax | grep '[Q]uorumPeerMain' || zkServer.sh restart\n"));
+        assert!(!is_named("etc/cron.d/zk", "* * * * * root zkServer.sh status || zkServer.sh restart\n"));
+        assert!(!is_named("etc/systemd/system/zk.service", "[Service]\nExecStart=java QuorumPeerMain zoo.cfg\n"));
     }
 
     #[test]

@@ -17,6 +17,7 @@ use crate::database::storage::txn_log::HEADER_LENGTH;
 use crate::wire::ids::Zxid;
 
 const EXPORT: &str = "do not stop Apache before you have saved its data with `zkd export HOST:PORT >FILE`";
+const AS_ROOT: &str = "check as root, and outside of any container";
 /// The last byte of each record in a txn log.
 const RECORD_END: u8 = b'B';
 /// How long Apache may take to finish a record that it has begun to write, even with a long garbage collection.
@@ -32,6 +33,12 @@ pub(super) fn missing_data(
     loaded: Zxid,
     config: &Config,
 ) -> Option<String> {
+    if process.open_files().is_empty() {
+        return Some(format!(
+            "the data were not compared with the running Apache, because this user may not look into process {}; {AS_ROOT}",
+            process.id
+        ));
+    }
     let directory = config.log_dir().join("version-2");
     let has_client_port =
         [config.client_port, config.tls.client_port].into_iter().flatten().any(|port| process.listens_on(port));
@@ -61,6 +68,13 @@ pub(super) fn missing_data(
     };
     let rescue = rescue(config);
     Some(format!("{sign}, so zkd would lack data; correct dataDir and dataLogDir, or, if files were deleted, {rescue}"))
+}
+
+/// The problem if an Apache server answers at the client port although no process is seen, as from another container.
+pub(super) fn unseen_server(config: &Config) -> Option<String> {
+    ServerAnswer::is_apache_at_port(config).then(|| {
+        format!("an Apache server answers at the client port, but its process is not seen, so the data were not compared; {AS_ROOT}")
+    })
 }
 
 /// The problem if the log that Apache has open was truncated or overwritten, as by logrotate's `copytruncate`.

@@ -21,6 +21,7 @@ mod rollback;
 mod service;
 mod shared_settings;
 mod shell_files;
+mod switch;
 mod takeover;
 mod trial;
 mod units;

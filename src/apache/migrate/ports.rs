@@ -14,6 +14,9 @@ pub(super) fn check_admin_port(config: &Config, apache: &RunningProcess, report:
     let advice = "set admin.enableServer=false, or choose admin.serverAddress and admin.serverPort";
     match listeners.get(&port) {
         Some(true) => {}
+        Some(false) if config.is_distributed() => report.warnings.push(format!(
+            "another program has the admin port {port}, so zkd may run without its admin server; {advice}"
+        )),
         Some(false) if config.admin.host.is_none() => {
             report.problems.push(format!("zkd would not start, because another program has the admin port {port}; {advice}"));
         }

@@ -13,6 +13,8 @@ use crate::platform::read_kernel_file;
 const START_TIME_ERROR: Duration = Duration::from_secs(1);
 /// The state of a listening socket in /proc/net/tcp.
 const LISTEN: &str = "0A";
+/// Programs that only wait for the command that they have started.
+const WRAPPERS: [&str; 6] = ["sh", "bash", "dash", "su", "sudo", "runuser"];
 
 /// A command that runs, or that a service would run.
 #[derive(Clone, Debug, Default)]
@@ -97,9 +99,7 @@ pub(super) struct RunningProcess {
 impl RunningProcess {
     /// The processes that may be servers, as far as this user can see them. There are none on a system without /proc.
     pub(super) fn servers() -> Vec<Self> {
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        ids.filter(|id| *id != std::process::id()).filter_map(Self::server).collect()
+        process_ids().filter_map(Self::server).collect()
     }
 
     fn server(id: u32) -> Option<Self> {
@@ -155,17 +155,8 @@ impl RunningProcess {
         })
     }
 
-    /// Whether its parent is still there, and so may start it again.
-    pub(super) fn has_parent(&self) -> bool {
-        let status = self.read("status").unwrap_or_default();
-        status.lines().any(|line| line.strip_prefix("PPid:").is_some_and(|parent| parent.trim() != "1"))
-    }
-
-    /// The system service in which it runs. That may be a supervisor's, or cron's.
     pub(super) fn service(&self) -> Option<String> {
-        let groups = self.read("cgroup")?;
-        let path = groups.lines().find_map(|line| Some(line.split_once(":/system.slice/")?.1))?;
-        path.split('/').find(|part| part.ends_with(".service")).map(str::to_owned)
+        service_of(self.id)
     }
 
     /// Whether it has the network of this process. `false` if this user may not know.
@@ -202,6 +193,49 @@ impl RunningProcess {
     }
 }
 
+/// All processes but this one.
+fn process_ids() -> impl Iterator<Item = u32> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    ids.filter(|id| *id != std::process::id())
+}
+
+/// The system service in which a process runs. That may be a supervisor's, or cron's.
+fn service_of(id: u32) -> Option<String> {
+    let groups = read_kernel_file(format!("/proc/{id}/cgroup")).ok()?;
+    groups.lines().find_map(service_in_line).map(str::to_owned)
+}
+
+/// The service in a line of /proc/PID/cgroup. What lies below a service or a user's slice has another systemd.
+fn service_in_line(line: &str) -> Option<&str> {
+    let (_, path) = line.split_once(":/")?;
+    let unit = path.split('/').find(|part| !part.ends_with(".slice") || *part == "user.slice")?;
+    unit.ends_with(".service").then_some(unit)
+}
+
+fn parent_of(id: u32) -> Option<u32> {
+    let status = read_kernel_file(format!("/proc/{id}/status")).ok()?;
+    status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()
+}
+
+/// The name of a process's program, or of its script's interpreter.
+fn program_of(id: u32) -> String {
+    let words = fs::read(format!("/proc/{id}/cmdline")).unwrap_or_default();
+    let words = String::from_utf8_lossy(&words);
+    // That of a login shell begins with a hyphen.
+    file_name(words.split('\0').next().unwrap_or_default()).trim_start_matches('-').to_owned()
+}
+
+/// Names a process of a service that is neither `server` nor a wrapper around it.
+pub(super) fn other_process_in(service: &str, server: Option<u32>) -> Option<String> {
+    let ancestors: Vec<_> = std::iter::successors(server, |id| parent_of(*id)).skip(1).collect();
+    // A script that has started the server in the background may have become a broker since.
+    let is_wrapper = |id: u32| ancestors.contains(&id) && WRAPPERS.contains(&program_of(id).as_str());
+    let mut of_service = process_ids().filter(|id| service_of(*id).as_deref() == Some(service));
+    let other = of_service.find(|id| Some(*id) != server && !is_wrapper(*id))?;
+    Some(format!("process {other} ({})", program_of(other)))
+}
+
 /// The ID of the process that has locked this directory. An attempt to take the lock could make a starting server fail.
 pub(super) fn lock_holder(directory: &Path) -> Option<u32> {
     let locked = directory.metadata().ok()?;
@@ -218,4 +252,22 @@ pub(super) fn lock_holder(directory: &Path) -> Option<u32> {
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_is_found_in_any_slice_of_the_system() {
+        for (line, service) in [
+            ("0::/system.slice/zk.service", Some("zk.service")),
+            ("1:name=systemd:/data.slice/data-fast.slice/zk.service/payload", Some("zk.service")),
+            ("0::/user.slice/user-0.slice/user@0.service/app.slice/zk.service", None),
+            ("0::/system.slice/docker-1.scope/system.slice/zk.service", None),
+            ("0::/", None),
+        ] {
+            assert_eq!(service_in_line(line), service, "{line}");
+        }
+    }
 }

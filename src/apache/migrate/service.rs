@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::access::UsedPath;
 use super::accounts::{Account, group_id, group_name, user_name};
@@ -58,10 +58,16 @@ impl Takeover<'_> {
             return Vec::new();
         }
         self.warn_of_other_starters(report);
-        let used = UsedPath::all(config, &self.file);
+        let mut used = UsedPath::all(config, &self.file);
+        self.check_volatile_files(&used, report);
         let mut findings = Findings::default();
         self.check_network_filters(&mut findings);
         if let Some(unit) = &self.zkd.unit {
+            let program = self.program_of(unit);
+            // systemd searches a bare name in the system's directories.
+            if program.is_absolute() {
+                used.extend(UsedPath::find(&program));
+            }
             self.check_command(unit, &mut findings);
             self.check_user(unit, &used, &mut findings);
             self.check_mounts(unit, config, &mut findings);
@@ -87,17 +93,14 @@ impl Takeover<'_> {
         if self.subject != Subject::Apache {
             return;
         }
-        let Some(apaches) = &self.apache.unit else {
-            if let Some(server) = self.apache.running() {
-                let starter = server.process.service().unwrap_or_else(|| "a supervisor or a boot script".to_owned());
-                report.warnings.push(format!(
-                    "Apache has no systemd service of its own; see that {starter} does not start it again"
-                ));
-            }
-            return;
-        };
+        if let Err(why) = self.known_service() {
+            report.warnings.push(format!(
+                "not checked: what starts Apache and what depends on it, because {why}; see that nothing starts it beside zkd"
+            ));
+        }
+        let Some(apaches) = self.apaches_service() else { return };
         let way =
-            if self.zkd.unit.is_some() { "the printed commands make it depend on zkd" } else { "remove that first" };
+            if self.switch().is_some() { "the printed commands make it depend on zkd" } else { "remove that first" };
         for ServiceUnit { name, .. } in dependants(apaches, &self.units) {
             report
                 .warnings
@@ -108,6 +111,30 @@ impl Takeover<'_> {
     fn apaches_unit(&self) -> Option<&ServiceUnit> {
         let name = self.apaches_service().filter(|_| self.subject == Subject::Apache)?;
         self.units.iter().find(|unit| unit.name == name)
+    }
+
+    /// systemd removes a service's runtime directory and credentials when it stops, and nothing below /run outlasts a reboot.
+    fn check_volatile_files(&self, used: &BTreeSet<UsedPath>, report: &mut MigrationReport) {
+        if self.subject != Subject::Apache {
+            return;
+        }
+        let run = Path::new("/run");
+        let names = self.apaches_unit().map(|unit| unit.list("RuntimeDirectory")).unwrap_or_default();
+        let mut lost: Vec<_> =
+            names.iter().filter_map(|name| name.split(':').next()).map(|name| run.join(name)).collect();
+        lost.push(run.join("credentials"));
+        // Whatever writes this file for Apache does not know zkd's service.
+        lost.extend(UsedPath::find(&self.file).iter().flat_map(UsedPath::places).cloned());
+        for place in used.iter().flat_map(UsedPath::places).filter(|place| place.starts_with(run)) {
+            let name = place.display();
+            if lost.iter().any(|lost| place.starts_with(lost)) {
+                report.problems.push(format!(
+                    "{name} would be gone when Apache has stopped, or after a reboot; let Apache use a place outside of /run"
+                ));
+            } else {
+                report.warnings.push(format!("not checked: whether something creates {name} before zkd starts"));
+            }
+        }
     }
 
     /// A server that starts before its disk is mounted would serve an empty database.
@@ -155,17 +182,26 @@ impl Takeover<'_> {
             return;
         }
         let command = unit.command();
-        let (problem, program) = match started_file(&command) {
+        let problem = match started_file(&command) {
             Some(file) if command.program().starts_with("zkd") => {
-                (format!("{name} would start zkd with another file, {file}"), command.words[0].clone().into())
+                format!("{name} would start zkd with another file, {file}")
             }
-            Some(_) | None => (
-                format!("the check cannot see that {name} starts zkd with this file"),
-                std::env::current_exe().unwrap_or_else(|_| "zkd".into()),
-            ),
+            Some(_) | None => format!("the check cannot see that {name} starts zkd with this file"),
         };
-        let [program, file] = [program, self.absolute_file()].map(|path| unit_word(&path.to_string_lossy()));
+        let program = unit_word(&self.program_of(unit).to_string_lossy());
+        let file = unit_word(&self.absolute_file().to_string_lossy()).replace('$', "$$");
         findings.add(problem, ["ExecStart=".to_owned(), format!("ExecStart={program} --config {file}")]);
+    }
+
+    /// The program that zkd's service starts, once its command is corrected.
+    fn program_of(&self, unit: &ServiceUnit) -> PathBuf {
+        let command = unit.command();
+        let is_kept =
+            !self.zkd.starts_other_file || command.program().starts_with("zkd") && started_file(&command).is_some();
+        match command.words.first() {
+            Some(program) if is_kept => program.into(),
+            Some(_) | None => std::env::current_exe().unwrap_or_else(|_| "zkd".into()),
+        }
     }
 
     /// zkd should have Apache's user: that can use all files now, and can read zkd's files after a rollback.

@@ -65,6 +65,14 @@ impl ServiceUnit {
         Self { name: name.to_owned(), files: Vec::new(), directives }
     }
 
+    /// Every file and link among the units of all kinds, and in their directories.
+    pub(super) fn all_files(root: &Path) -> Vec<PathBuf> {
+        let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+        let top: Vec<_> = DIRECTORIES.iter().flat_map(|dir| entries(&root.join(dir))).collect();
+        let below: Vec<_> = top.iter().flat_map(|dir| entries(dir)).collect();
+        [top, below].concat()
+    }
+
     /// Whether a target starts it at boot.
     pub(super) fn is_enabled(&self) -> bool {
         let entries = fs::read_dir("/etc/systemd/system").into_iter().flatten().flatten().map(|entry| entry.path());
@@ -109,7 +117,7 @@ impl ServiceUnit {
         let mut words = Vec::new();
         for word in quoted_words(self.value("ExecStart").unwrap_or_default().trim_start_matches(['-', ':', '+', '!'])) {
             let text = expanded(&word, &variables);
-            if word.starts_with('$') && !word.starts_with("${") {
+            if word.starts_with('$') && !word.starts_with("${") && !word.starts_with("$$") {
                 words.extend(quoted_words(&text));
             } else {
                 words.push(text);
@@ -127,7 +135,7 @@ fn files_in(directories: impl DoubleEndedIterator<Item = PathBuf>, ending: &str)
     files.filter(|(name, _)| name.to_string_lossy().ends_with(ending)).collect()
 }
 
-fn text_of(file: &Path) -> Option<String> {
+pub(super) fn text_of(file: &Path) -> Option<String> {
     file.is_file().then(|| read(file).ok())?
 }
 
@@ -175,8 +183,13 @@ fn is_name(text: &str) -> bool {
     !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
-/// Replaces `$NAME` and `${NAME}`.
+/// Replaces `$NAME` and `${NAME}`. `$$` is a dollar sign.
 fn expanded(word: &str, variables: &BTreeMap<String, String>) -> String {
+    let parts: Vec<_> = word.split("$$").map(|part| with_values(part, variables)).collect();
+    parts.join("$")
+}
+
+fn with_values(word: &str, variables: &BTreeMap<String, String>) -> String {
     let mut parts = word.split('$');
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -208,13 +221,13 @@ mod tests {
             "etc/systemd/system/zk.service",
             "[Service]\nEnvironment=\"A=-Da=1 -Xmx1g\" B=no\nExecStart=/old\n[Install]\nUser=no",
         );
-        let command = "ExecStart=\nExecStart=-/bin/java $A \\\n# why\n $B '-Dd=e f' ${C}/z";
+        let command = "ExecStart=\nExecStart=-/bin/java $A \\\n# why\n $B '-Dd=e f' ${C}/$$z";
         write(
             "usr/lib/systemd/system/zk.service.d/a.conf",
             &format!("[Service]\nEnvironmentFile=-{variables}\n{command}"),
         );
         let units = ServiceUnit::all(root.path());
-        assert_eq!(units[0].command().words, ["/bin/java", "-Da=1", "-Xmx1g", "-Db=1", "-Dc=2", "-Dd=e f", "x y/z"]);
+        assert_eq!(units[0].command().words, ["/bin/java", "-Da=1", "-Xmx1g", "-Db=1", "-Dc=2", "-Dd=e f", "x y/$z"]);
         assert_eq!((units.len(), units[0].value("User")), (1, None));
         write("etc/systemd/system/service.d/all.conf", "[Service]\nPrivateTmp=yes");
         assert!(ServiceUnit::all(root.path())[0].is_on("PrivateTmp"));

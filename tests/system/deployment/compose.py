@@ -240,6 +240,22 @@ def check_volumes(podman):
     for mounts in ({"/bitnami/zookeeper": volume}, {"/bitnami": volume / "zookeeper"}):
         with podman.run(podman.image("bitnami"), OPEN, mounts) as container:
             container.expect_refusal("has no data, but")
+    # The path of a fourth image, and a backup below the right one.
+    own = {path: podman.new_directory(1000) for path in OFFICIAL.volumes}
+    for path, found in (("/opt/zk", "/opt/zk/zookeeper/data"), ("/data/backup", "/data/backup/zookeeper/data")):
+        with podman.run(podman.image("official"), {}, {**own, path + ":ro": volume}) as container:
+            container.expect_refusal("but %s has" % found, "create the file /data/initialize")
+    (own["/data"] / "initialize").touch()
+    for _ in ("start", "restart"):
+        with podman.run(podman.image("official"), {}, {**own, "/opt/zk": volume}) as container:
+            container.expect_serving()
+
+    template = podman.new_file("dataDir=%s\nclientPort=2181\n" % data)
+    mounts = {data: podman.new_directory(1000), TEMPLATE: template}
+    for use in (fill, expect_znodes):
+        with podman.run(confluent, CONFLUENT.env, mounts) as container:
+            container.expect_serving()
+            use(container.address)
     return "no server starts on an empty database while its data are elsewhere, and the others start"
 
 
@@ -273,6 +289,20 @@ def check_logins(podman):
         assert "the servers in the variables have no effect" in container.log_text()
     with podman.run(official, {}, {"/apache-zookeeper-3.9.3-bin/conf/zoo.cfg": podman.new_file("clientPort=2999")}) as container:
         container.expect_serving()
+    named = {"/own.cfg": podman.new_file("dataDir=/bitnami/zookeeper/data\nclientPort=2181\nenforce.auth.enabled=true\n"
+                                         "enforce.auth.schemes=digest\n")}
+    with podman.run(podman.image("bitnami"), OPEN, named, command=["/run.sh", "/own.cfg"]) as container:
+        container.expect_serving()
+        expect_login_required(container)
+        expect_output(container, ["curl", "-s", "localhost:8080/commands/ruok"], "ruok")
+    with podman.run(podman.image("bitnami"), BITNAMI.login, named, command=["/run.sh", "/own.cfg"]) as container:
+        container.expect_refusal("ask for sessionRequireClientSASLAuth")
+    # The second `configure` is that of a restart.
+    append = "./configure && echo %s >>/etc/kafka/zookeeper.properties && " % DEMAND
+    command = ["bash", "-c", "cd /etc/confluent/docker; %sexec ./launch" % (append * 2)]
+    with podman.run(confluent, {**CONFLUENT.env, "KAFKA_OPTS": JAAS_FLAGS}, jaas, command=command) as container:
+        container.expect_serving()
+        expect_login_required(container)
     # As Bitnami's image writes it.
     old = podman.new_file("clientPort=2181\nauthProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n"
                           "dataDir=/bitnami/zookeeper/data\njava.security.auth.login.config=/etc/jaas.conf\n")
@@ -320,6 +350,12 @@ def check_scripts(podman):
     with podman.run(podman.image("official"), options=["--cap-drop=ALL"]) as container:
         container.expect_serving()
         assert "the server runs as root" in container.log_text()
+    volumes = {path: podman.new_directory() for path in OFFICIAL.volumes}
+    for use in (fill, expect_znodes):
+        with podman.run(podman.image("official"), {}, volumes, ["--cap-drop=ALL", "--cap-add=CHOWN,SETGID,SETUID"]) as container:
+            container.expect_serving()
+            use(container.address)
+            expect_output(container, ["zkServer.sh", "status"], "Mode: standalone")
     with podman.run(podman.image("shell"), CONFLUENT.env, new_volumes(podman, CONFLUENT), ["--cap-drop=ALL"]) as container:
         container.expect_refusal("-confluent")
 

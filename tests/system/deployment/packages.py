@@ -167,6 +167,9 @@ def check_debian(zkd, release):
     return "debian: the package took over from Debian's ZooKeeper, and back"
 
 
+# A process with Apache's command line.
+LIKE_APACHE = ("systemd-run --unit=other --service-type=exec "
+               "sh -c 'sleep infinity; :' org.apache.zookeeper.server.quorum.QuorumPeerMain")
 # What a machine may have before the package is installed, and what the package must say about it.
 OTHER_SERVERS = (
     ("a stopped member", "/var/lib/zookeeper already has files",
@@ -183,6 +186,7 @@ OTHER_SERVERS = (
      "printf '[Service]\\nExecStart=/bin/true\\n' >/etc/systemd/system/zookeeper-server.service"),
     ("a running server of another unit", "listens on port 2181",
      "systemd-run --unit=other --service-type=notify /zkd-static --set dataDir=/srv/zk --set admin.enableServer=false"),
+    ("Apache on another port", "Apache ZooKeeper is running", LIKE_APACHE),
 )
 
 
@@ -274,7 +278,20 @@ def check_deb(zkd: str, release: Release) -> str:
         debian.run("""dpkg --purge zkd; rm -rf /var/lib/zookeeper /var/lib/zkd /etc/zookeeper; %s
             echo 3 >/var/lib/zookeeper/myid; dpkg --purge zkd""" % install)
         assert_equal("myid after a purge", debian.run("cat /var/lib/zookeeper/myid"), "3")
-        said = debian.run("rm /var/lib/zookeeper; mkdir /var/lib/zookeeper; " + install)
+
+        listing = "find /var/lib/zookeeper /var/lib/zkd -printf '%p %y %i\\n' 2>/dev/null"
+        debian.run("rm /var/lib/zookeeper/myid; " + LIKE_APACHE)
+        before = debian.run(listing, check=False)
+        said = debian.run(install + "; dpkg --purge zkd")
+        assert_equal("the directory of a running Apache", debian.run(listing, check=False), before)
+        assert "delete" not in said, said
+
+        # As 0.5.0 left a host.
+        debian.run("systemctl stop other; mv /var/lib/zookeeper /var/lib/zkd; ln -s zkd /var/lib/zookeeper; " + install)
+        debian.run("systemctl enable --now zkd; test -L /var/lib/zookeeper && test -d /var/lib/zkd/version-2")
+
+        apaches = " ".join(debian.copy(os.path.join(DEBIAN_PACKAGES, name)) for name in os.listdir(DEBIAN_PACKAGES) if "zookeeperd" not in name)
+        said = debian.run("systemctl stop zkd; rm /var/lib/zookeeper; mkdir /var/lib/zookeeper; dpkg --install %s; %s" % (apaches, install))
         assert "Never purge" in said, "expected a warning that the data are not protected, in:\n" + said
     return "deb: the package starts a server only on data and a configuration that it has created"
 

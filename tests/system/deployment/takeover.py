@@ -5,8 +5,10 @@
 In a Debian that boots for this test, Apache runs in three usual ways, and demands a login through -D options:
 
     debian   Debian's package and its service
-    tarball  zkServer.sh, started by hand as root
+    tarball  zkServer.sh, as root in a unit of its own
     kafka    Kafka's script in a home directory, behind a wrapper, with a disk and a unit of its own on which Kafka's depends
+
+The part `unknown` has hosts for which the check must print no commands, or must not be ready.
 
 Debian's zkServer.sh and a short stand-in for Kafka's scripts are used, unless --tarball and --kafka name unpacked releases,
 whose `bin` is used then. Needs root.
@@ -55,6 +57,10 @@ class Host:
         if not self.debian.run("ls /etc/zookeeper/conf/zoo.cfg 2>/dev/null", check=False):
             self.write("/etc/zookeeper/conf/zoo.cfg", "dataDir=/var/lib/zookeeper\nclientPort=2181\n")
         self.debian.run("systemctl daemon-reload")
+
+    def start_unit(self, name: str, service: str) -> None:
+        self.write("/etc/systemd/system/%s.service" % name, "[Service]\n%s\n[Install]\nWantedBy=multi-user.target\n" % service)
+        self.debian.run("systemctl daemon-reload; systemctl enable {0}; systemctl restart {0}".format(name))
 
     def check(self, options: str = "") -> tuple[bool, str]:
         report, _, status = self.debian.run("%s %s; echo status $?" % (CHECK, options)).rpartition("status ")
@@ -139,11 +145,11 @@ def check_tarball(options) -> str:
         debian.run("pid=$(cat '/usr/local/zk data/zookeeper_server.pid'); kill $pid; tail --pid=$pid -s 0.1 -f /dev/null")
         is_ready, report = host.check("--config /opt/zk/conf/zoo.cfg")
         assert not is_ready and "options are unknown" in report, report
-        debian.run("/opt/zk/bin/zkServer.sh start")
+        host.start_unit("zk", "Slice=data.slice\nExecStart=/opt/zk/bin/zkServer.sh start-foreground")
         host.install_service()
         host.migrate_and_roll_back()
         assert debian.run("stat --format %a /opt/zk/conf/zoo.cfg") == "600", "the file has the superuser's digest"
-    return "tarball: a server that root has started by hand is ready, and keeps a login requirement in both directions"
+    return "tarball: a server that runs as root is ready, and keeps a login requirement in both directions"
 
 
 def check_kafka(options) -> str:
@@ -169,7 +175,7 @@ def check_kafka(options) -> str:
             """
         host.write("/etc/systemd/system/coordinator.service", unit.replace("IPAddressDeny", "#"))
         host.write("/etc/systemd/system/kafka.service", "[Unit]\nRequires=coordinator.service\n[Service]\nExecStart=sleep infinity\n")
-        host.write("/home/kafka/run", "#!/bin/sh\n%s/bin/zookeeper-server-start.sh %s/config/zookeeper.properties | cat\n" % (home, home))
+        host.write("/home/kafka/run", "#!/bin/sh\n%s/bin/zookeeper-server-start.sh %s/config/zookeeper.properties >/dev/null\n" % (home, home))
         host.write("/etc/default/coordinator", "KAFKA_OPTS=%s\n" % QUICK)
         debian.run(f"""set -e; mkdir /home/kafka/data; mount -t tmpfs none /home/kafka/data
             useradd kafka; chown -R kafka: /home/kafka; chmod 700 /home/kafka; chmod +x {home}/bin/* /home/kafka/run
@@ -191,13 +197,61 @@ def check_kafka(options) -> str:
     return "kafka: a server with its own unit and user is ready, and keeps a login requirement in both directions"
 
 
+def check_unknown(options) -> str:
+    with BootedDebian() as debian:
+        host = Host(debian, options.zkd)
+        host.add_jars("/opt/zk/lib")
+        config = "/etc/zookeeper/conf/zoo.cfg"
+        java = "/usr/bin/java %s -cp /opt/zk/lib/* org.apache.zookeeper.server.quorum.QuorumPeerMain" % QUICK
+        debian.run("dpkg --purge zookeeper; id zookeeper || useradd --system zookeeper; install -d -o zookeeper /srv/zk")
+        host.write(config, "dataDir=/srv/zk\nclientPort=2181\nadmin.enableServer=false\n")
+        host.install_service()
+
+        def expect_no_commands(reason: str) -> None:
+            report = host.expect_unchanged_server_ready()
+            steps = report.partition("\nnext:\n")[2].replace("to roll back:\n", "").splitlines()
+            assert reason in report and "Migrate by hand" in report and all(step.startswith("  #") for step in steps), report
+
+        host.write("/opt/zk/all", "#!/bin/sh\nset -f\n%s %s &\nexec sleep infinity\n" % (java, config))
+        debian.run("chmod +x /opt/zk/all")
+        host.start_unit("zk", "User=zookeeper\nExecStart=/opt/zk/all")
+        expect_no_commands("zk.service also runs process")
+
+        host.start_unit("zk", "User=zookeeper\nExecStart=%s %s" % (java, config))
+        assert "tar -c" in host.expect_unchanged_server_ready()
+        debian.run("mount -t tmpfs -o size=1m none /root")
+        report = host.expect_ready("a server without room for an archive")
+        assert "make no archive" in report and "tar -c" not in report and "systemctl stop zk" in report, report
+        debian.run("umount /root")
+        host.write("/etc/systemd/system/kafka.service", "[Unit]\nBindsTo=zk.service\n[Service]\nExecStart=sleep infinity\n")
+        expect_no_commands("kafka.service ties another unit to zk.service")
+        debian.run("rm /etc/systemd/system/kafka.service")
+
+        as_nobody = "setpriv --reuid nobody --regid nogroup --clear-groups "
+        said = debian.run(as_nobody + CHECK + " --no-jvm-options --config " + config, check=False)
+        assert "NOT READY" in said and "the data were not compared" in said, said
+        said = debian.run("unshare --pid --fork --mount-proc %s --no-jvm-options --config %s" % (CHECK, config), check=False)
+        assert "NOT READY" in said and "its process is not seen" in said, said
+
+        debian.run("systemctl stop zk; setpriv --reuid zookeeper --regid zookeeper --clear-groups sh -fc 'exec %s %s' >/dev/null 2>&1 & echo $! >/pid"
+                   % (java, config))
+        expect_no_commands("it runs outside of zk.service")
+        debian.run("kill $(cat /pid); tail --pid=$(cat /pid) -s 0.1 -f /dev/null")
+
+        host.start_unit("zk", "User=zookeeper\nRuntimeDirectory=zk\nExecStartPre=cp %s /run/zk\nExecStart=%s /run/zk/zoo.cfg" % (config, java))
+        wait_until(lambda: "[zookeeper]" in host.cli("ls /"), "Apache should serve")
+        is_ready, report = host.check()
+        assert not is_ready and "/run/zk/zoo.cfg would be gone" in report, report
+    return "unknown: a shared service, BindsTo and a start by hand get no commands; unseen data and a file in /run are not ready"
+
+
 def main() -> int:
     parser = argument_parser(__doc__, with_parts=True)
     parser.add_argument("--tarball", metavar="DIR", help="an unpacked release of Apache ZooKeeper")
     parser.add_argument("--kafka", metavar="DIR", help="an unpacked release of Kafka 3")
     options = parser.parse_args()
     in_own_mounts()
-    run_parts({"debian": check_debian, "tarball": check_tarball, "kafka": check_kafka}, options.only, options)
+    run_parts({"debian": check_debian, "tarball": check_tarball, "kafka": check_kafka, "unknown": check_unknown}, options.only, options)
     return 0
 
 

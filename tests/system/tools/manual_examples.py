@@ -339,15 +339,16 @@ def migration(record: Record, lab: Lab) -> None:
     reader = Reader(record, lab["zk1"])
     shutil.copy(ROOT / "conf/zkd.service", reader.host.file("/etc/systemd/system"))
     reader.run("migration.md: Migrate")
-    ready = reader.sh("zkd migrate check --fix")
+    assert "Migrate by hand" in reader.sh("zkd migrate check --fix")
 
     def has_compared(output: str) -> object:
         desk.sh("zkd cli set /app kept")
         return re.search(r"[1-9]\d* digests compared", output)
 
     reader.run("migration.md: Try zkd beside the ensemble", until=has_compared)
-    # Here Apache has no unit, so the commands end its process.
-    assert "Healthy" in reader.sh(ready.partition("\nnext:\n")[2].partition("to roll back:")[0] + "rm /run/zookeeper.pid")
+    # Here Apache has no unit.
+    reader.sh("systemctl stop zookeeper")
+    reader.run("migration.md: Migrate by hand")
     reader.run("migration.md: Roll back to Apache ZooKeeper")
     reader.sh("systemctl stop zookeeper")
     reader.run("migration.md: Roll back to Apache ZooKeeper (2)")
