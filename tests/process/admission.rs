@@ -229,6 +229,20 @@ fn members_that_share_a_revoked_certificate_keep_their_quorum() {
     assert!(status(&servers[0]).1.contains("Server 2 has a revoked certificate"));
 }
 
+#[test]
+fn a_revoked_member_is_not_healthy_and_does_not_count_for_a_second_revocation() {
+    let site = Site::start("");
+    site.wait_until_healthy();
+    site.succeed("cert revoke x509:CN=server-1,OU=servers --force");
+    eventually("it is not healthy", || (!site.run_as("admin", "status").status.success()).then_some(()));
+    // The first revocation may have caused an election.
+    eventually("the second is refused", || {
+        let output = site.run_as("admin", "cert revoke x509:CN=server-3,OU=servers --force");
+        assert!(!output.status.success(), "{}", said(&output));
+        said(&output).contains("would not be a quorum").then_some(())
+    });
+}
+
 /// Runs the command with which a change of members ends.
 fn lock_out(site: &Site, steps: &str) {
     let command = steps.lines().map(str::trim).find(|line| line.starts_with("zkd cert revoke")).expect("a command");
@@ -301,6 +315,7 @@ fn a_file_that_a_restart_could_not_use_is_named_without_a_reload() {
     let expired = Timestamp::now() - SignedDuration::from_hours(1);
     server.install("server.pem", &authority.issue_until(&server.host_name(), &[], expired));
     eventually("the expired file is named", || has_warning().then_some(()));
+    expect(&server.client_address().to_string(), &["drain", "1", "--dry-run"], 1, "but would after a restart");
     server.install("server.pem", &authority.issue(&server.host_name(), &[]));
     eventually("a valid one is not", || (!has_warning()).then_some(()));
 }
@@ -316,10 +331,12 @@ fn access_begins_with_what_anybody_can_do() {
     let sasl_only = "enforce.auth.enabled=true\nenforce.auth.schemes=sasl\n\
                      authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n";
     for (lines, expected) in [
-        ("", [true, true, false]),
-        ("enforce.auth.enabled=true\nenforce.auth.schemes=digest\n", [true, true, false]),
+        ("", [true, true, true]),
+        ("enforce.auth.enabled=true\nenforce.auth.schemes=digest\n", [true, true, true]),
+        ("DigestAuthenticationProvider.enabled=false\n", [true, true, false]),
         (sasl_only, [false, false, false]),
-        ("admin.backup.allowAnonymous=true\n", [true, true, true]),
+        (&format!("{sasl_only}admin.backup.allowAnonymous=true\n"), [false, false, true]),
+        (&format!("{sasl_only}admin.operators=ip:127.0.0.0/8\n"), [false, true, true]),
     ] {
         let server = Server::standalone(&format!("{ADMIN_SERVER}{lines}"));
         let address = format!("http://{}", admin_address(&server));

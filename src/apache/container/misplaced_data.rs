@@ -46,10 +46,7 @@ fn refuse_other_directories(environment: &Environment, own: &Directories, mounts
             start_empty(own)
         );
     }
-    // A server that has run here was told to start beside that database, or its volumes were like this under Apache.
-    if !was_used(&own.data) {
-        refuse_mounted_database(own, mounts)?;
-    }
+    check_mounted_databases(own, mounts)?;
     if mounts.storage(&own.data) == Storage::Volume {
         return Ok(());
     }
@@ -67,22 +64,30 @@ fn refuse_other_directories(environment: &Environment, own: &Directories, mounts
     Ok(())
 }
 
-fn refuse_mounted_database(own: &Directories, mounts: &Mounts) -> anyhow::Result<()> {
-    for volume in mounts.volumes() {
-        match search(volume) {
-            Search::Found(other) => bail!(
-                "{} has no data, but {} has, so the server is not started; if they are this server's, {}; they may also be a \
-                 backup or another server's: {}",
-                own.data.display(),
-                other.display(),
-                where_to_mount(own),
-                start_empty(own)
-            ),
-            Search::TooLarge => {
+fn check_mounted_databases(own: &Directories, mounts: &Mounts) -> anyhow::Result<()> {
+    let results: Vec<_> = mounts.volumes().map(|volume| (volume, search(volume))).collect();
+    let is_other = |dir: &Path| own.all().all(|own| resolved(own) != dir);
+    let found = results.iter().find_map(|(_, result)| match result {
+        Search::Found(dir) if is_other(dir) => Some(dir.display().to_string()),
+        Search::Found(_) | Search::Nothing | Search::Incomplete => None,
+    });
+    match found {
+        // A server that has run here was told to start beside that database, and must be able to restart.
+        Some(other) if was_used(&own.data) => {
+            tracing::warn!("the server starts empty, and does not use the database in {}", Safe(&other));
+        }
+        Some(other) => bail!(
+            "{} has no data, but {other} has, so the server is not started; if they are this server's, {}; they may also be a \
+             backup or another server's: {}, or, for a member that has lost its data, an empty directory {VERSION_DIR} there",
+            own.data.display(),
+            where_to_mount(own),
+            start_empty(own)
+        ),
+        None => {
+            for (volume, _) in results.iter().filter(|(_, result)| *result == Search::Incomplete) {
                 let volume = volume.display().to_string();
                 tracing::warn!("the server starts empty, and has not searched all of {} for its data", Safe(&volume));
             }
-            Search::Nothing => {}
         }
     }
     Ok(())

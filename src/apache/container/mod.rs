@@ -82,6 +82,12 @@ pub(crate) fn check_server(config: &Config) -> anyhow::Result<()> {
 fn write_files_and_execute(command: &[OsString]) -> anyhow::Result<Infallible> {
     let is_default = command.first().is_none_or(|word| STARTERS.iter().any(|starter| word == starter));
     let arguments = command.get(1..).unwrap_or_default();
+    if is_default && let [_, unused, ..] = arguments {
+        anyhow::bail!(
+            "the only argument of the start script is a configuration file, so {} would have no effect",
+            unused.display()
+        );
+    }
     let default = [&["zkServer.sh".into(), "start-foreground".into()], arguments].concat();
     let words = if is_default { &default } else { command };
     let environment = Environment::read()?;

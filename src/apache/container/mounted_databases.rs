@@ -13,11 +13,11 @@ const ENTRIES_MAX: usize = 20_000;
 /// The result for one volume.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Search {
-    /// The directory whose `version-2` has data.
+    /// The directory whose `version-2` has data, or is closed to this user.
     Found(PathBuf),
     Nothing,
-    /// Nothing is near its top, and the rest was not searched.
-    TooLarge,
+    /// It has too many entries, or this user may not read a directory in it.
+    Incomplete,
 }
 
 /// Looks at the directories nearest to the top first, and follows no links.
@@ -29,18 +29,22 @@ pub(super) fn search(volume: &Path) -> Search {
     }
     let mut waiting = VecDeque::from([volume.to_owned()]);
     let mut entries_left = ENTRIES_MAX;
+    let mut has_read_all = true;
     while let Some(dir) = waiting.pop_front() {
-        if has_data(&dir) {
+        let database = dir.join(VERSION_DIR);
+        if has_data(&dir) || database.is_dir() && fs::read_dir(&database).is_err() {
             return Search::Found(dir);
         }
-        for entry in fs::read_dir(&dir).into_iter().flatten().flatten().take(entries_left) {
+        let entries = fs::read_dir(&dir);
+        has_read_all &= entries.is_ok() || !dir.is_dir() || dir.ends_with("lost+found");
+        for entry in entries.into_iter().flatten().flatten().take(entries_left) {
             entries_left -= 1;
             if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 waiting.push_back(entry.path());
             }
         }
     }
-    if entries_left == 0 { Search::TooLarge } else { Search::Nothing }
+    if has_read_all && entries_left > 0 { Search::Nothing } else { Search::Incomplete }
 }
 
 /// Whether the directory has a transaction log or a snapshot. `snapshot.0` is the empty database.

@@ -89,23 +89,34 @@ pub(super) fn unknown_dependency(root: &Path, name: &str, units: &[ServiceUnit])
     let understood = files_of_dependants(name, units);
     let own = units.iter().find(|unit| unit.name == name).map(|unit| unit.files.as_slice()).unwrap_or_default();
     let is_among = |file: &Path, files: &[PathBuf]| files.iter().any(|other| is_same_file(file, other));
-    ServiceUnit::all_files(root).into_iter().find(|file| {
+    let files = ServiceUnit::all_files(root);
+    let stem = name.trim_end_matches(".service");
+    let aliases = files.iter().filter(|file| file.is_symlink() && is_among(file, own.get(..1).unwrap_or_default()));
+    let mut names: Vec<_> = aliases.filter_map(|file| file.file_name()?.to_str()).collect();
+    names.push(name);
+    let ties = |file: &Path, named: &str| {
         let directory = file.parent().unwrap_or(root).to_string_lossy();
-        let is_dependency = [".wants", ".requires", ".upholds"].iter().any(|ending| directory.ends_with(ending));
-        if is_dependency {
-            return file.ends_with(name) && !directory.ends_with(".target.wants");
+        if [".wants", ".requires", ".upholds"].iter().any(|ending| directory.ends_with(ending)) {
+            return file.ends_with(named) && !directory.ends_with(".target.wants");
         }
-        let can_move = is_among(file, &understood);
+        let can_move = named == name && is_among(file, &understood);
         let is_unknown = |key: &str| !(HARMLESS.contains(&key) || can_move && DEPENDENCIES.contains(&key));
-        !is_among(file, own) && text_of(file).is_some_and(|text| keys_that_name(&text, name).any(is_unknown))
-    })
+        !is_among(file, own) && text_of(file).is_some_and(|text| keys_that_name(&text, named).any(is_unknown))
+    };
+    // These start the service of their own name.
+    let activates =
+        |file: &Path| ["timer", "path", "socket"].iter().any(|kind| file.ends_with(format!("{stem}.{kind}")));
+    files.iter().find(|file| activates(file) || names.iter().any(|named| ties(file, named))).cloned()
 }
 
 /// The directives of a unit file that have `name` among their words. A line that continues another is a key of its own.
 fn keys_that_name<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
+    let has_name = move |line: &&str| {
+        let short = name.strip_suffix(".service").filter(|_| line.contains("systemctl"));
+        line.split(['=', ' ', '\t', '"', '\'', ';']).any(|word| word == name || Some(word) == short)
+    };
     let lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
-    let naming = lines.filter(move |line| line.split(['=', ' ', '\t']).any(|word| word == name));
-    naming.map(|line| line.split('=').next().unwrap_or(line).trim())
+    lines.filter(has_name).map(|line| line.split('=').next().unwrap_or(line).trim())
 }
 
 #[cfg(test)]
@@ -124,6 +135,8 @@ mod tests {
             ("kafka.service", "Requires=zk.service\nRequisite=zk.service", false),
             ("kafka.service", "Requires=network.target \\\n zk.service", false),
             ("kafka@.service", "Requires=zk.service", false),
+            ("zk.timer", "", false),
+            ("watch.service", "ExecStart=sh -c 'pgrep java || systemctl restart zk'", false),
             ("kafka.target", "Wants=zk.service", false),
             ("kafka.service.requires/zk.service", "", false),
         ] {
@@ -134,5 +147,18 @@ mod tests {
             let found = unknown_dependency(root.path(), "zk.service", &ServiceUnit::all(root.path()));
             assert_eq!(found, (!is_understood).then_some(path), "{file}: {text}");
         }
+    }
+
+    #[test]
+    fn a_dependency_on_an_alias_is_not_understood() {
+        let root = tempfile::tempdir().expect("a directory");
+        let units = root.path().join("etc/systemd/system");
+        fs::create_dir_all(&units).expect("created");
+        fs::write(units.join("zk.service"), "[Install]\nAlias=other.service\n").expect("written");
+        std::os::unix::fs::symlink("zk.service", units.join("other.service")).expect("linked");
+        let found = || unknown_dependency(root.path(), "zk.service", &ServiceUnit::all(root.path()));
+        assert_eq!(found(), None);
+        fs::write(units.join("kafka.service"), "[Unit]\nRequires=other.service\n").expect("written");
+        assert_eq!(found(), Some(units.join("kafka.service")));
     }
 }

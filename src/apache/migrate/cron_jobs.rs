@@ -22,8 +22,8 @@ const PLACES: [&str; 10] = [
     UNITS,
 ];
 const UNITS: &str = "etc/systemd/system";
-/// Apache's main class, as `ps` and `jps` show it.
-const APACHES_PROCESS: &str = "QuorumPeerMain";
+/// What people search for to find Apache's main class with `ps` or `jps`.
+const APACHES_PROCESS: &str = "QuorumPeer";
 /// Words with which a command removes the files that it is given, or replaces them by others.
 const REMOVING_WORDS: [&str; 13] = [
     "rm",
@@ -64,7 +64,7 @@ pub(super) fn warnings(root: &Path, data_dirs: &[&Path]) -> Vec<String> {
     let watchdogs = jobs.iter().filter(|file| !file.starts_with(root.join(UNITS)) && names_process(root, file));
     let watchdogs = watchdogs.map(|file| {
         format!(
-            "{} seems to look for the process {APACHES_PROCESS}, but zkd's is called zkd; let it ask `zkServer.sh status`",
+            "{} seems to start or look for the process QuorumPeerMain, but zkd's is called zkd; let it ask `zkServer.sh status`",
             file.display()
         )
     });

@@ -148,7 +148,7 @@ fn step_to_redirect(files: &[PathBuf], from: &str, to: &str) -> Option<String> {
     if files.is_empty() {
         return None;
     }
-    let script = format!(r"/^({}|After)=/s/([= ]){}/\1{to}/", DEPENDENCIES.join("|"), from.replace('.', r"\."));
+    let script = format!(r"/^\s*({}|After)\s*=/s/(=|\s){}/\1{to}/", DEPENDENCIES.join("|"), from.replace('.', r"\."));
     let files: Vec<_> = files.iter().map(|file| word(file)).collect();
     Some(format!(
         "{0}sed -E -i --follow-symlinks {1} {2}; {0}systemctl daemon-reload",

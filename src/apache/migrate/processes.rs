@@ -159,6 +159,10 @@ impl RunningProcess {
         service_of(self.id)
     }
 
+    pub(super) fn has_parent_in(&self, service: &str) -> bool {
+        parent_of(self.id).and_then(service_of).as_deref() == Some(service)
+    }
+
     /// Whether it has the network of this process. `false` if this user may not know.
     pub(super) fn shares_network(&self) -> bool {
         is_same_file(Path::new(&format!("/proc/{}/ns/net", self.id)), Path::new("/proc/self/ns/net"))

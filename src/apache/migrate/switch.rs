@@ -45,6 +45,13 @@ impl Takeover<'_> {
             let Some(unit) = self.units.iter().find(|unit| unit.name == name) else {
                 return Err(format!("{name} has no unit file of its own"));
             };
+            // Without ExecStop, these modes leave the server of a wrapper running.
+            let is_wrapped = running.is_some_and(|process| process.has_parent_in(name));
+            if let Some(mode) = unit.value("KillMode").filter(|_| unit.value("ExecStop").is_none())
+                && (mode == "none" || mode == "process" && is_wrapped)
+            {
+                return Err(format!("{name} has KillMode={mode}, so Apache would outlast it"));
+            }
             // Only the processes show what else a script starts.
             let is_plain = |word: &String| word == DEBIAN_SCRIPT || names_start(word);
             if running.is_none() && !unit.command().words.iter().any(is_plain) {
@@ -52,7 +59,9 @@ impl Takeover<'_> {
             }
         }
         match unknown_dependency(Path::new("/"), name, &self.units) {
-            Some(file) => Err(format!("{} ties another unit to {name}", file.display())),
+            Some(file) => {
+                Err(format!("{} ties another unit to {name} in a way that the commands cannot change", file.display()))
+            }
             None => Ok(name),
         }
     }

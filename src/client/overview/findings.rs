@@ -81,11 +81,12 @@ impl Subject {
 /// Whether a server's notice with this text says that a restart, or the election after one, may cut that server off. A rolling
 /// restart must stop for it, so it is a warning. Like [`Subject::of_warning`], this goes by the text, for servers of any release.
 pub(super) fn endangers_restart(notice: &str) -> bool {
-    const STARTS: [&str; 4] = [
+    const STARTS: [&str; 5] = [
+        "could not rejoin after a restart",
+        "has a revoked certificate",
         "has a certificate that clients refuse",
         "does not use its new certificate",
         "cannot read its changed keys or certificates",
-        "no longer trusts its own certificate",
     ];
     Warning::prevents_reconnection(notice) || STARTS.iter().any(|start| notice.starts_with(start))
 }

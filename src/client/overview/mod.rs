@@ -78,12 +78,17 @@ impl Overview {
         // Apache's leaders and those of older releases do not list all their learners.
         let unlisted = infos().filter(|(_, info)| report.is_none_or(|of| of.ports.is_none()) && info.state().works());
         let voters = report.into_iter().flat_map(|info| &info.quorum).copied().map(Sid).chain(leader);
+        // Members go on accepting a revoked certificate that all of them have.
+        let are_all_revoked = infos().all(|(_, info)| info.revocation().is_some());
+        let is_refused = |info: &MemberInfo| {
+            info.why_refused().is_some_and(|why| !are_all_revoked || Some(why) != info.revocation())
+        };
         Liveness {
             leader,
             following: voters.chain(observers()).chain(unlisted.map(|(sid, _)| sid)).collect(),
             observing: observers().collect(),
             states: infos().map(|(sid, info)| (sid, info.state())).collect(),
-            refused: infos().filter(|(_, info)| info.why_refused().is_some()).map(|(sid, _)| sid).collect(),
+            refused: infos().filter(|(_, info)| is_refused(info)).map(|(sid, _)| sid).collect(),
         }
     }
 
@@ -384,7 +389,12 @@ impl MemberInfo {
     /// The notice that the other members would refuse its certificate, if it has one.
     #[must_use]
     pub fn why_refused(&self) -> Option<&String> {
-        self.notices.iter().find(|notice| Warning::prevents_reconnection(notice))
+        self.notices.iter().find(|notice| Warning::prevents_reconnection(notice)).or_else(|| self.revocation())
+    }
+
+    /// The notice that its certificate is revoked, if it has one.
+    fn revocation(&self) -> Option<&String> {
+        self.notices.get(&Warning::RevokedCertificate.text(|_| false))
     }
 
     /// The part that decides about its health.

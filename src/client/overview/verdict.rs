@@ -533,6 +533,8 @@ mod tests {
             (Warning::DistrustsOwnCertificate, Level::Degraded),
             (Warning::RefusedByServers { reason: "expired".to_owned() }, Level::Degraded),
             (Warning::RefusedByClients { reason: "expired".to_owned() }, Level::Degraded),
+            (Warning::NeedsRevocationHost { reason: "no response".to_owned() }, Level::Degraded),
+            (Warning::RevokedCertificate, Level::Degraded),
             (Warning::CertificateExpires { seconds_left: 60 }, Level::Healthy),
             (Warning::CannotSaveMembers { reason: "read-only".to_owned() }, Level::Healthy),
             (Warning::ReplicatesToNonMembers { learners: Vec::new() }, Level::Healthy),

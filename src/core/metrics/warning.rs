@@ -42,6 +42,7 @@ pub enum Warning {
     RefusesNewCertificate { reason: String },
     DistrustsOwnCertificate,
     RefusedByServers { reason: String },
+    NeedsRevocationHost { reason: String },
     RefusedByClients { reason: String },
     RevokedCertificate,
     DamagedSettings { trust: SettingsTrust },
@@ -69,7 +70,16 @@ impl Warning {
     /// Whether the warning with this [`text`](Self::text) says that a member is lost once its present connections end.
     #[must_use]
     pub fn prevents_reconnection(text: &str) -> bool {
-        text.starts_with(CANNOT_RECONNECT)
+        text.starts_with(CANNOT_RECONNECT) || text == Self::DistrustsOwnCertificate.text(|_| false)
+    }
+
+    /// Whether a server with this warning works now, but would not come back after a restart.
+    #[must_use]
+    pub const fn prevents_restart(&self) -> bool {
+        matches!(
+            self,
+            Self::KeepsOldCertificate | Self::RefusesNewCertificate { .. } | Self::NeedsRevocationHost { .. }
+        )
     }
 
     /// A text that continues "Server 1". It names only the znodes for which `may_name` is true.
@@ -175,6 +185,9 @@ impl Warning {
                 "no longer trusts its own certificate, so the next election may fail: correct its ssl.quorum trust stores".into()
             }
             Self::RefusedByServers { reason } => format!("{CANNOT_RECONNECT} ({reason})"),
+            Self::NeedsRevocationHost { reason } => {
+                format!("could not rejoin after a restart, which forgets its cached CRLs and OCSP responses ({reason})")
+            }
             Self::RefusedByClients { reason } => format!("has a certificate that clients refuse ({reason})"),
             Self::RevokedCertificate => "has a revoked certificate: give it a new one".into(),
             Self::RefusesNewCertificate { reason } => {

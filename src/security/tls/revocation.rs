@@ -94,6 +94,11 @@ impl RevocationChecks {
         Self { config, algorithms, lists, statuses }
     }
 
+    /// The checks of a restarted server, which has no cache. `None` while every address responds, because then they agree with these.
+    pub(super) fn after_restart(&self) -> Option<Self> {
+        (self.lists.has_failure() || self.statuses.has_failure()).then(|| Self::new(self.config, self.algorithms))
+    }
+
     /// Checks a verified path: each certificate is signed by the next one, and the last one is trusted.
     ///
     /// # Errors

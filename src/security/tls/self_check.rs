@@ -6,6 +6,7 @@ use rustls::pki_types::UnixTime;
 use super::certificate_path::{CertificateFault, ShownBy, TrustAnchors};
 use super::config::provider;
 use super::key_selection::StoredKeys;
+use super::revocation::RevocationChecks;
 use super::verifier::CertificateVerifier;
 use super::{Purpose, Tls};
 use crate::config::ClientAuth;
@@ -14,26 +15,39 @@ use crate::metrics::Warning;
 impl Tls {
     /// Verifies this server's certificates as a member with the same settings does.
     pub(super) async fn check_as_member(&self) {
-        let current = self.current.read().clone();
-        let mut reason = None;
-        if let Some(outgoing) = &current.connect {
-            reason = self.refusal(&current.keys, &outgoing.verifier, ShownBy::Server).await;
-        }
-        if reason.is_none()
-            && self.settings.client_auth != ClientAuth::None
-            && let Some(verifier) = &current.verifier
+        let checks = self.revocation.as_ref();
+        let mut warning = self.member_refusal(checks).await.map(|reason| Warning::RefusedByServers { reason });
+        if warning.is_none()
+            && let Some(uncached) = checks.and_then(RevocationChecks::after_restart)
         {
-            let keys = current.client_keys.as_ref().unwrap_or(&current.keys);
-            reason = self.refusal(keys, verifier, ShownBy::Client).await;
+            warning = self.member_refusal(Some(&uncached)).await.map(|reason| Warning::NeedsRevocationHost { reason });
         }
-        *self.refused.write() = reason.map(|reason| Warning::RefusedByServers { reason });
+        *self.refused.write() = warning;
+    }
+
+    /// Why a member with these `checks` would refuse this server, as a caller or when it calls.
+    async fn member_refusal(&self, checks: Option<&RevocationChecks>) -> Option<String> {
+        let current = self.current.read().clone();
+        if let Some(outgoing) = &current.connect
+            && let Some(reason) = Self::refusal(&current.keys, &outgoing.verifier, checks, ShownBy::Server).await
+        {
+            return Some(reason);
+        }
+        let verifier = current.verifier.as_ref().filter(|_| self.settings.client_auth != ClientAuth::None)?;
+        let keys = current.client_keys.as_ref().unwrap_or(&current.keys);
+        Self::refusal(keys, verifier, checks, ShownBy::Client).await
     }
 
     /// Why every certificate in `keys` would be refused.
-    async fn refusal(&self, keys: &StoredKeys, verifier: &CertificateVerifier, shown_by: ShownBy) -> Option<String> {
+    async fn refusal(
+        keys: &StoredKeys,
+        verifier: &CertificateVerifier,
+        checks: Option<&RevocationChecks>,
+        shown_by: ShownBy,
+    ) -> Option<String> {
         let mut first_reason = None;
         for chain in keys.chains() {
-            let reason = match (verifier.path(chain, UnixTime::now(), shown_by), &self.revocation) {
+            let reason = match (verifier.path(chain, UnixTime::now(), shown_by), checks) {
                 // Some members list only the others' certificates in their trust stores.
                 (Err(fault), _) if fault.is_untrusted() => return None,
                 (Err(fault), _) => fault.to_string(),

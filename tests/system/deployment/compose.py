@@ -243,7 +243,7 @@ def check_volumes(podman):
     # The path of a fourth image, and a backup below the right one.
     own = {path: podman.new_directory(1000) for path in OFFICIAL.volumes}
     for path, found in (("/opt/zk", "/opt/zk/zookeeper/data"), ("/data/backup", "/data/backup/zookeeper/data")):
-        with podman.run(podman.image("official"), {}, {**own, path + ":ro": volume}) as container:
+        with podman.run(podman.image("official"), {}, {**own, path: volume}) as container:
             container.expect_refusal("but %s has" % found, "create the file /data/initialize")
     (own["/data"] / "initialize").touch()
     for _ in ("start", "restart"):

@@ -293,6 +293,7 @@ def check_deb(zkd: str, release: Release) -> str:
         apaches = " ".join(debian.copy(os.path.join(DEBIAN_PACKAGES, name)) for name in os.listdir(DEBIAN_PACKAGES) if "zookeeperd" not in name)
         said = debian.run("systemctl stop zkd; rm /var/lib/zookeeper; mkdir /var/lib/zookeeper; dpkg --install %s; %s" % (apaches, install))
         assert "Never purge" in said, "expected a warning that the data are not protected, in:\n" + said
+        debian.run("rm -f /var/lib/zookeeper/myid; %s; test ! -L /var/lib/zookeeper/myid" % install)
     return "deb: the package starts a server only on data and a configuration that it has created"
 
 

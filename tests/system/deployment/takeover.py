@@ -174,7 +174,7 @@ def check_kafka(options) -> str:
             WantedBy=multi-user.target
             """
         host.write("/etc/systemd/system/coordinator.service", unit.replace("IPAddressDeny", "#"))
-        host.write("/etc/systemd/system/kafka.service", "[Unit]\nRequires=coordinator.service\n[Service]\nExecStart=sleep infinity\n")
+        host.write("/etc/systemd/system/kafka.service", "[Unit]\nRequires = coordinator.service\n[Service]\nExecStart=sleep infinity\n")
         host.write("/home/kafka/run", "#!/bin/sh\n%s/bin/zookeeper-server-start.sh %s/config/zookeeper.properties >/dev/null\n" % (home, home))
         host.write("/etc/default/coordinator", "KAFKA_OPTS=%s\n" % QUICK)
         debian.run(f"""set -e; mkdir /home/kafka/data; mount -t tmpfs none /home/kafka/data
@@ -191,7 +191,7 @@ def check_kafka(options) -> str:
         host.install_service()
         debian.run("systemctl restart coordinator; systemctl start kafka")
         host.migrate_and_roll_back()
-        assert debian.run("systemctl is-active kafka; grep Requires /etc/systemd/system/kafka.service") == "active\nRequires=coordinator.service"
+        assert debian.run("systemctl is-active kafka; grep Requires /etc/systemd/system/kafka.service") == "active\nRequires = coordinator.service"
         assert "/home/kafka/data" in debian.run("systemctl show --property RequiresMountsFor zkd")
         assert "192.0.2.0/24" in debian.run("systemctl show --property IPAddressDeny zkd")
     return "kafka: a server with its own unit and user is ready, and keeps a login requirement in both directions"
@@ -217,7 +217,11 @@ def check_unknown(options) -> str:
         host.start_unit("zk", "User=zookeeper\nExecStart=/opt/zk/all")
         expect_no_commands("zk.service also runs process")
 
-        host.start_unit("zk", "User=zookeeper\nExecStart=%s %s" % (java, config))
+        host.start_unit("zk", "User=zookeeper\nExecStart=sh -fc '%s %s; :'" % (java, config))
+        host.expect_unchanged_server_ready()
+        debian.run("sed -i '/^User=/a KillMode=process' /etc/systemd/system/zk.service")
+        expect_no_commands("KillMode=process")
+        debian.run("sed -i /^KillMode/d /etc/systemd/system/zk.service")
         assert "tar -c" in host.expect_unchanged_server_ready()
         debian.run("mount -t tmpfs -o size=1m none /root")
         report = host.expect_ready("a server without room for an archive")

@@ -14,6 +14,7 @@ import contextlib
 import os
 import socket
 import ssl
+import subprocess
 import sys
 import tempfile
 
@@ -140,7 +141,15 @@ def check_servers(binary, authority):
         wait_until(lambda: "the certificate CN=server-3 (serial number " in ensemble[1].log_text(),
                    "server 1 does not say that the certificate of server 3 was revoked")
         ensemble.assert_no_service([ensemble[3]])
-    return "a server with a revoked certificate cannot join zkd and Apache"
+
+        def warns_of_restart():
+            done = subprocess.run([binary, "status", "127.0.0.1:%d" % ensemble[1].port], capture_output=True, text=True, check=False)
+            return "could not rejoin after a restart" in done.stdout
+
+        assert not warns_of_restart()
+        os.remove(os.path.join(authority.public, "servers.crl"))
+        wait_until(warns_of_restart, "zkd status should say that server 1 depends on its cached list")
+    return "a server with a revoked certificate cannot join zkd and Apache, and status notices a missing list"
 
 
 def shell_verdict(command, flags):

@@ -99,6 +99,13 @@ impl<T: Expires> ResponseCache<T> {
         slot.is_some_and(|slot| slot.borrow().valid().is_some())
     }
 
+    /// Whether a fetch has failed last, or has been running for longer than a handshake waits.
+    pub(super) fn has_failure(&self) -> bool {
+        let hangs = |fetch| matches!(fetch, Fetch::RunningSince(began) if began.elapsed() > TIMEOUT);
+        let has_failed = |last: &LastAnswer<T>| last.failure.is_some() || hangs(last.fetch);
+        self.slots.lock().values().any(|slot| has_failed(&slot.borrow()))
+    }
+
     fn slot(&self, key: Vec<u8>) -> Arc<Slot<T>> {
         let mut slots = self.slots.lock();
         if slots.len() >= self.answers_max && !slots.contains_key(&key) {

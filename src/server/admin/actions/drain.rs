@@ -17,6 +17,7 @@ use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::sessions::counted;
 use crate::client::api::{DrainMember, DrainTally, Drained, ResumeMember, Resumed};
 use crate::events::Event;
+use crate::metrics::Warning;
 use crate::net::DrainPhase;
 use crate::operations::drain::DrainSteps;
 use crate::replication::peer::Mode;
@@ -44,6 +45,13 @@ pub(in super::super) async fn drain(call: &ActionCall, request: DrainMember) -> 
     }
     let refusal =
         |why: String| ApiError::refused(format!("{name} was not drained: {why}. To drain it anyway, use --force"));
+    // With a deadline, the caller stops the server anyway.
+    if !force
+        && deadline.is_none()
+        && let Some(warning) = why_restart_would_fail(view)
+    {
+        return Err(refusal(format!("it {}", warning.text(|_| false))));
+    }
     if let Some(deadline) = deadline.filter(|_| !force && !dry_run) {
         wait_for_others(call, deadline).await;
     }
@@ -80,6 +88,11 @@ pub(in super::super) async fn drain(call: &ActionCall, request: DrainMember) -> 
     tokio::spawn(task::run(view.clone(), number, ClosingPace::new(clients, over), steps));
     call.progress(format!("Draining {name} will {plan}.{cost}{warning}"));
     wait(call, number, deadline).await
+}
+
+fn why_restart_would_fail(view: &ServerView) -> Option<Warning> {
+    let now_s = view.clock.now().wall.unix_seconds();
+    view.certificates.iter().flat_map(|tls| tls.notices(now_s)).find(Warning::prevents_restart)
 }
 
 /// Waits while the other members cannot do without this one, for example because one of them is restarting, or because its name

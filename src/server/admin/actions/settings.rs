@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use super::survey::committed;
+use super::survey::{committed, liveness};
 use super::{ActionCall, ApiError, ApiResult, applications};
 use crate::client::api::{
     GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, SettingList, SettingsChanged, ShownSetting,
@@ -149,7 +149,9 @@ async fn locked_out_members(call: &ActionCall, key: &str, value: &str) -> ApiRes
         && call.view.settings.get().tls.quorum
         && !locked_out.is_empty()
         && !others.is_empty();
-    let remains = |sid: Sid| others.iter().any(|member| member.id == Some(sid.0));
+    let live = liveness(&call.view, &overview);
+    let is_spared = |sid: Sid| others.iter().any(|member| member.id == Some(sid.0));
+    let remains = |sid: Sid| is_spared(sid) && live.stays(sid) && !live.refused.contains(&sid);
     if cuts_off && !committed(&call.view)?.is_quorum(remains) {
         return Err(ApiError::refused(format!(
             "nothing was changed, because the members that do not use a certificate of x509:{} would not be a quorum. First give \

@@ -25,7 +25,7 @@ use hyper::{Method, Request, Response, StatusCode};
 
 pub use backups::{BackupCommandError, BackupService, StoredSnapshot, StoredTxns, TakenSnapshot};
 pub use content::FilePart;
-pub(super) use rights::lets_strangers_download;
+pub(super) use rights::{hears_strangers, lets_strangers_download};
 pub use server::AdminServer;
 
 use self::content::Content;

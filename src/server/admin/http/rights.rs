@@ -179,10 +179,15 @@ impl Visitor {
     }
 }
 
+/// Whether the admin port takes requests without a client certificate.
+pub(in crate::server::admin) const fn hears_strangers(config: &AdminConfig) -> bool {
+    let needs_certificate = config.force_https && !config.port_unification && config.needs_certificates;
+    config.enabled && !needs_certificate
+}
+
 /// Whether a caller from another host can download the database with a login that it has made up.
 pub(in crate::server::admin) async fn lets_strangers_download(view: &ServerView, config: &AdminConfig) -> bool {
-    let needs_certificate = config.force_https && !config.port_unification && config.needs_certificates;
-    if !config.enabled || needs_certificate {
+    if !hears_strangers(config) {
         return false;
     }
     // Both addresses are reserved for documentation.

@@ -4,7 +4,7 @@ use crate::client::api::access::{AccessQuestion, Opening};
 use crate::config::{ClientAuth, Config, HostPort, is_loopback};
 use crate::database::auth::Identity;
 use crate::database::tree::ZnodeRef;
-use crate::server::admin::http::lets_strangers_download;
+use crate::server::admin::http::{hears_strangers, lets_strangers_download};
 use crate::server::admin::member_info::{client_ports, non_members};
 use crate::server::admin::view::ServerView;
 use crate::wire::proto::Perms;
@@ -13,14 +13,23 @@ pub(super) async fn of_member(view: &ServerView) -> Vec<Opening> {
     let config = view.settings.get();
     let mut openings = Vec::new();
     let mut add = |question, reason: String| openings.push(Opening { question, reason });
-    if let Some(reason) = why_clients_need_no_login(view, &config) {
+    let for_clients = why_clients_need_no_login(view, &config);
+    if let Some(reason) = for_clients.clone() {
         add(AccessQuestion::Connect, reason);
         add(AccessQuestion::Write, what_strangers_may_write(view).to_owned());
     }
-    if lets_strangers_download(view, &config.admin).await {
-        let whom =
-            if config.admin.host.as_deref().is_some_and(is_loopback) { "anybody on its host" } else { "anybody" };
+    let whom = if config.admin.host.as_deref().is_some_and(is_loopback) { "anybody on its host" } else { "anybody" };
+    if config.admin.allow_anonymous && lets_strangers_download(view, &config.admin).await {
         add(AccessQuestion::Download, format!("sends it to {whom} at the admin port (admin.backup.allowAnonymous)"));
+    } else if for_clients.is_some() && hears_strangers(&config.admin) && may_strangers_enter_root_acl(view) {
+        add(AccessQuestion::Download, format!("sends it to {whom} who first adds a password to the open ACL of /"));
+    }
+    if hears_strangers(&config.admin)
+        && let Some(network) = operators_by_address(view)
+    {
+        let reason = format!("takes every caller from {network} for an operator (admin.operators)");
+        add(AccessQuestion::Write, reason.clone());
+        add(AccessQuestion::Download, reason);
     }
     if accepts_any_server(view, &config) {
         let reason = "accepts any server at the quorum and election ports; only a firewall protects them";
@@ -61,6 +70,21 @@ fn what_strangers_may_write(view: &ServerView) -> &'static str {
     } else {
         "lets such a client change the znodes with open ACLs"
     }
+}
+
+/// As in Apache, a login in the ACL of `/` may download the database, unless applications are confined.
+fn may_strangers_enter_root_acl(view: &ServerView) -> bool {
+    let database = view.database.read();
+    let auth = database.auth();
+    let may_change = |root: ZnodeRef<'_>| auth.allows_stored(root.stored_acl(), Perms::ADMIN, &[stranger()]);
+    auth.digest_enabled && !auth.confinement.is_enforced() && database.tree().find("/").is_some_and(may_change)
+}
+
+/// The first address or network that is an operator.
+fn operators_by_address(view: &ServerView) -> Option<String> {
+    let database = view.database.read();
+    let operator = database.auth().operators.iter().find(|operator| &*operator.scheme == "ip")?;
+    Some(operator.id.to_string())
 }
 
 /// What a client has that has not logged in. The address is reserved for documentation, so only a rule for everybody names it.

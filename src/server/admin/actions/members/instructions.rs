@@ -71,7 +71,13 @@ pub(super) fn static_steps(change: &MemberChange, current: &Ensemble, live: &Liv
         // Alone, the new server would be a quorum, and could begin with an empty database.
         let guard = next.is_quorum(|sid| sid.0 == new.id).then(|| "db.autocreate=false".to_owned());
         let start = set_up(new, &entries(&next).into_iter().chain(guard).collect::<Vec<_>>());
-        steps.push(format!("{start} Wait until `zkd status`, with that server as --server, shows its role."));
+        // With TLS, members that still list another host under its ID refuse it.
+        let limit = if change.moves_id(current) {
+            " With TLS it may need the restarts first: go on after a minute."
+        } else {
+            ""
+        };
+        steps.push(format!("{start} Wait until `zkd status`, with that server as --server, shows its role.{limit}"));
     }
     let is_up = |sid: Sid| live.is_running(sid) && !(change.moves_id(current) && change.leaving == Some(sid));
     let is_staying = |sid: Sid| staying.iter().any(|(other, _)| *other == sid);
