@@ -249,9 +249,8 @@ fn complete_existing(
 
 /// In the official image a health check runs as root, which may lack the capability to read other users' files.
 fn mode_of_config(environment: &Environment, text: &str) -> u32 {
-    let starts_as_root = matches!(environment.tag, Tag::Default | Tag::Of(Image::Official));
     let has_secrets = text.lines().filter_map(|line| line.split_once('=')).any(|(key, value)| has_secret(key, value));
-    if starts_as_root && !has_secrets { 0o644 } else { 0o640 }
+    if environment.image == Image::Official && !has_secrets { 0o644 } else { 0o640 }
 }
 
 /// For a file with passwords.

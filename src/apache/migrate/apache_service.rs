@@ -62,7 +62,10 @@ pub(super) fn service_of_file<'a>(file: &Path, units: &'a [ServiceUnit]) -> Opti
         let is_script_beside = |word: &String| {
             file_name(word) == "zkServer.sh" && command.names(Path::new(word).with_file_name("../conf/zoo.cfg"), file)
         };
-        let is_named = command.words.iter().any(|word| is_file_or_its_directory(word) || is_script_beside(word));
+        // A word may be the whole command of `sh -c`.
+        let parts = command.words.iter().flat_map(|word| word.split([' ', ';']).map(str::to_owned));
+        let mut words = command.words.iter().cloned().chain(parts.filter(|part| !part.is_empty()));
+        let is_named = words.any(|word| is_file_or_its_directory(&word) || is_script_beside(&word));
         let is_debians = unit.name == DEBIAN_UNIT && is_same_file(Path::new(DEBIAN_CONFIG), file);
         is_debians || is_named && starts_apache(&command)
     })

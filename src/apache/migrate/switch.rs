@@ -53,7 +53,7 @@ impl Takeover<'_> {
                 return Err(format!("{name} has KillMode={mode}, so Apache would outlast it"));
             }
             // Only the processes show what else a script starts.
-            let is_plain = |word: &String| word == DEBIAN_SCRIPT || names_start(word);
+            let is_plain = |word: &String| word == DEBIAN_SCRIPT || !word.contains(' ') && names_start(word);
             if running.is_none() && !unit.command().words.iter().any(is_plain) {
                 return Err(format!("{name} is stopped, and its script may start more than Apache"));
             }

@@ -143,7 +143,8 @@ def check_servers(binary, authority):
         ensemble.assert_no_service([ensemble[3]])
 
         def warns_of_restart():
-            done = subprocess.run([binary, "status", "127.0.0.1:%d" % ensemble[1].port], capture_output=True, text=True, check=False)
+            server = "%s:%d" % (host_name(1), ensemble[1].port)
+            done = subprocess.run([binary, "status", server], capture_output=True, text=True, check=False)
             return "could not rejoin after a restart" in done.stdout
 
         assert not warns_of_restart()
