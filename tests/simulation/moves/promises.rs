@@ -115,6 +115,8 @@ pub(super) struct Watch {
     leader: Option<(HostId, Option<LineageId>)>,
     /// Whether a server that has forgotten this one's history has connected since this one began to lead.
     has_forgetful_learner: bool,
+    /// The servers that have connected since then.
+    learners: Vec<HostId>,
     has_written_alone: bool,
 }
 
@@ -185,6 +187,7 @@ impl Site {
         let may_count = !self.is_impostor(leader, learner);
         let has_forgotten = self.ledger.has_forgotten(&self.hosts[learner], lineage);
         self.process(leader).watch.has_forgetful_learner |= may_count && has_forgotten;
+        self.process(leader).watch.learners.push(learner);
     }
 
     pub(super) fn acknowledged(&mut self, host: HostId, number: WriteNumber) {
@@ -226,6 +229,7 @@ impl Site {
             Output::Listen(Some(_)) => {
                 process.watch.leader = None;
                 process.watch.has_forgetful_learner = false;
+                process.watch.learners.clear();
             }
             Output::Dial { .. } => self.note_kept(host),
             Output::Append(_) if is_standalone && process.watch.has_written_alone => {}
@@ -288,7 +292,19 @@ impl Site {
         let is_unguarded = self.plan.has_apache && !self.is_in_order;
         let Some(lineage) = lineage.filter(|_| !is_forgetful && !is_unguarded) else { return self.fork_lineage(host) };
         let lost = &self.ledger.lineages[lineage].acknowledged - &self.writes_at(host);
-        assert!(lost.is_empty(), "[lost write] {} leads without the writes {lost:?}", self.name(host));
+        let is_excused = lost.is_empty() || self.is_overtaken(host, &lost);
+        assert!(is_excused, "[lost write] {} leads without the writes {lost:?}", self.name(host));
+    }
+
+    /// Whether a learner has got these writes from a later leader after it had accepted this one's epoch. Its acknowledgement of the
+    /// epoch still counts, but it takes no history from this leader. If the writes are lost nevertheless, the next leader lacks them.
+    fn is_overtaken(&mut self, leader: HostId, lost: &BTreeSet<WriteNumber>) -> bool {
+        let learners = self.process(leader).watch.learners.clone();
+        learners.into_iter().any(|learner| {
+            let Some(process) = &self.hosts[learner].process else { return false };
+            let has_left = process.watch.leader.is_none_or(|(followed, _)| followed != leader);
+            has_left && lost.iter().all(|number| writes_in(process).contains_key(number))
+        })
     }
 
     fn begins_to_serve(&mut self, host: HostId, status: &RoleStatus) {
