@@ -139,10 +139,12 @@ def check_debian(zkd, release):
         debian.write("/etc/zookeeper/conf_example/zoo.cfg",
                      "dataDir=/var/lib/zookeeper\nclientPort=2181\nadmin.enableServer=false\ntickTime=1500\n")
         debian.write("/etc/zookeeper/conf_example/myid", "7\n")
-        debian.run("dpkg --install %s" % apaches)
+        # An overlay cannot rename a directory of its lower layer, and the package never copies data.
+        debian.run("rm -rf /var/lib/zookeeper; dpkg --install %s" % apaches)
         service.create("by-apache", "one")
 
-        debian.run("apt-get install --yes --no-install-recommends %s" % zkd_package)
+        said = debian.run("apt-get install --yes --no-install-recommends %s" % zkd_package)
+        assert os.path.islink(debian.path("/var/lib/zookeeper")), said
         assert service.property("ActiveState") == "inactive", "zkd must not start while Apache's server is in use"
         debian.run("systemctl disable zookeeper; systemctl enable --now zkd")
         assert service.property("StatusText") == "standalone; serves clients", service.property("StatusText")

@@ -60,7 +60,7 @@ class Host:
 
     def start_unit(self, name: str, service: str) -> None:
         self.write("/etc/systemd/system/%s.service" % name, "[Service]\n%s\n[Install]\nWantedBy=multi-user.target\n" % service)
-        self.debian.run("systemctl daemon-reload; systemctl enable {0}; systemctl restart {0}".format(name))
+        self.debian.run(f"systemctl daemon-reload; systemctl enable {name}; systemctl restart {name}")
 
     def check(self, options: str = "") -> tuple[bool, str]:
         report, _, status = self.debian.run("%s %s; echo status $?" % (CHECK, options)).rpartition("status ")
