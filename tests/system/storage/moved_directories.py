@@ -139,7 +139,9 @@ def check_displaced(binary: str, other_data: Path, displace: Callable[[Place], I
             untouched, written = next(steps), len(names)
             wait_until(lambda: server.process.poll() is not None, f"{what}: the server does not stop")
         assert server.process.returncode == DISPLACED_STATUS, f"{what}: status {server.process.returncode}"
-        assert f"{place.path}/version-2 no" in server.log_text().splitlines()[-1], f"{what}: the reason is not logged"
+        # A purge on another thread may still log a line while the process exits.
+        errors = [line for line in server.log_text().splitlines() if " ERROR " in line]
+        assert errors and f"{place.path}/version-2 no" in errors[-1], f"{what}: the reason is not logged"
         assert len(names) > written, f"{what}: the test is wrong, nothing was written afterwards"
         assert contents(untouched) == before, f"{what}: the other directory has changed"
         next(steps, None)
