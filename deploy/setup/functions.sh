@@ -50,7 +50,7 @@ find_other_server() {
         fi
     done
     # Whatever its ports are, a new server could take one that it needs at its next start. postrm has the same pattern.
-    if grep -qsaE 'org\.apache\.[a-z.]*\.(QuorumPeerMain|ZooKeeperServerMain|ZooKeeperStarter)' /proc/[0-9]*/cmdline; then
+    if grep -qsaE 'org\.apache\.[a-z.]*\.(QuorumPeerMain|ZooKeeperServerMain|ZooKeeperStarter|ConfigurationStoreStarter)' /proc/[0-9]*/cmdline; then
         echo "Apache ZooKeeper is running"
         return
     fi
