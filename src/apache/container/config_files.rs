@@ -12,6 +12,7 @@ use super::directories::Directories;
 use super::environment::Environment;
 use super::image::{Image, Tag};
 use super::mounted_databases::database_files;
+use super::mounts::{Mounts, Storage};
 use super::variables::ContainerConfig;
 use super::{confluent, logins, user, warn};
 use crate::apache::script::setting;
@@ -21,7 +22,7 @@ use crate::server::config_files::read;
 pub(super) const JAAS_KEY: &str = "java.security.auth.login.config";
 const JAAS_FILE: &str = "zoo_jaas.conf";
 const CLIENT_FILE: &str = "client.cfg";
-/// Begins a file that is written anew at every start, so that the next start knows it from a mounted one.
+/// Begins a file that is written anew at every start.
 const HEADER: &str = "# The container writes this file at every start.\n";
 
 pub(super) struct ConfigFiles {
@@ -50,8 +51,8 @@ pub(super) fn write(
         }
         replaced => {
             // A command that has appended to this container's own file does so again.
-            let mounted = replaced.filter(|text| !text.starts_with(HEADER));
-            if let Some(key) = logins::dropped_demand(&mounted.unwrap_or_default(), &generated) {
+            let users_text = replaced.filter(|text| !is_own_file(&config, text));
+            if let Some(key) = logins::dropped_demand(&users_text.unwrap_or_default(), &generated) {
                 bail!(
                     "{} demands a login with {key}, but it is replaced at every start, so the server is not started; mount it at {} \
                      instead",
@@ -71,6 +72,11 @@ pub(super) fn write(
     }
     let dir = config.parent().map(Path::to_owned).unwrap_or_default();
     Ok(ConfigFiles { dir, config, default_jaas })
+}
+
+/// Whether an earlier start of this container has written the file. A mounted one may be an edited copy, with the same header.
+fn is_own_file(config: &Path, text: &str) -> bool {
+    text.starts_with(HEADER) && Mounts::read().storage(config) != Storage::Volume
 }
 
 /// Checks the file that follows Bitnami's `run.sh` like a mounted zoo.cfg. As for zkServer.sh, a bare name is beside the `usual` one.

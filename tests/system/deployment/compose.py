@@ -303,6 +303,9 @@ def check_logins(podman):
     with podman.run(confluent, {**CONFLUENT.env, "KAFKA_OPTS": JAAS_FLAGS}, jaas, command=command) as container:
         container.expect_serving()
         expect_login_required(container)
+    edited_copy = podman.new_file("# The container writes this file at every start.\nclientPort=2181\n%s\n" % DEMAND)
+    with podman.run(confluent, CONFLUENT.env, {"/etc/kafka/zookeeper.properties": edited_copy}) as container:
+        container.expect_refusal("is replaced at every start")
     # As Bitnami's image writes it.
     old = podman.new_file("clientPort=2181\nauthProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n"
                           "dataDir=/bitnami/zookeeper/data\njava.security.auth.login.config=/etc/jaas.conf\n")
