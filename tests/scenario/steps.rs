@@ -27,6 +27,7 @@
 //! record epoch 3 after 0x… on N by Apache       or one without a mark
 //! committed 0x… on N                   the content of N's committedZxid
 //! lines of N 1 2=host 3o                the members in N's files from its next start on: 2 on another host, 3 an observer
+//! dynamic lines of N 0x200000000 1 2     the same in a file whose name has this version
 //! next lines of N 0x200000000 3 4       the version and the members in N's file `zoo.cfg.dynamic.next`
 //! initialize N                          the operator creates the marker `initialize` in dataDir
 //! oracle of N says yes|no [for 1 s]    the answer for the process that runs; a yes may expire
@@ -235,6 +236,11 @@ impl World {
                 let server = self.servers.get_mut(&node(id)?).ok_or("there is no such server")?;
                 server.committed = Zxid::ZERO;
                 remove_text_files(&server.disk);
+                Ok(())
+            }
+            ["dynamic", "lines", "of", id, version, ref servers @ ..] => {
+                let members = Membership::settled(entries(zxid(version).0, servers)?);
+                self.servers.entry(node(id)?).or_default().members = Some(members);
                 Ok(())
             }
             ["lines", "of", id, ref servers @ ..] => {

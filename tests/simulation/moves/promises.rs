@@ -111,6 +111,8 @@ impl Ledger {
 pub(super) struct Watch {
     /// As with Apache, a server whose files are its own takes newer members from any ensemble that lists it and calls it.
     believes_callers: bool,
+    /// The version in the name of its dynamic file, at its start.
+    version_of_files: i64,
     /// The server that it learns from, and the lineage of that server's data.
     leader: Option<(HostId, Option<LineageId>)>,
     /// Whether a server that has forgotten this one's history has connected since this one began to lead.
@@ -149,6 +151,7 @@ impl Site {
         if let Some(saved) = &process.saved_members {
             let in_files = Entries::of(saved.committed(), *address);
             let recorded = &record.configurations;
+            process.watch.version_of_files = saved.committed().version();
             process.watch.believes_callers = recorded.is_empty() || recorded.iter().any(|known| in_files.are_in(known));
         }
         // After a restart, a server knows only what its files say to be committed.
@@ -168,12 +171,16 @@ impl Site {
         // A host with another one's ID and entry passes for that one (assumption A2 of docs/replication.md).
         let members = self.hosts[sender].process.as_ref().and_then(|process| process.membership.as_ref());
         let claimed = members.and_then(|known| known.committed().server(self.hosts[sender].id)).and_then(Address::of);
+        let version = members.map_or(0, |known| known.committed().version());
         // With certificates it does not, and only a server without data believes strangers.
         let verifies = self.verifies_hosts(host);
         let claimed = claimed.filter(|_| !verifies);
         let is_named = [Some(address), claimed].into_iter().flatten().any(|one| self.hosts[host].knowledge.names(one));
         let is_empty = self.process(host).storage.database.read().last_zxid() <= Zxid::ZERO;
-        if is_named || self.process(host).watch.believes_callers && (is_empty || !verifies) {
+        let watch = &self.process(host).watch;
+        // Without data, a server cannot tell whether its files were edited. Only newer members show that they are outdated.
+        let believes_stranger = if is_empty { version > watch.version_of_files } else { !verifies };
+        if is_named || watch.believes_callers && believes_stranger {
             self.hosts[host].knowledge.add(knowledge);
         }
     }

@@ -178,7 +178,9 @@ impl Core {
     fn believes(&self, from: Sid, proof: &Proof, members: &Ensemble) -> bool {
         // It has nothing to lose, and may have been reinstalled with entries that name no running member.
         let is_empty = self.log.last <= Zxid::ZERO && self.membership().earlier().is_empty();
-        if is_empty && self.reconfigures() {
+        // Other members with the version of its files mean that an operator has edited those.
+        let is_newer = members.version() > self.membership().newest_version();
+        if is_empty && is_newer && self.reconfigures() {
             return true;
         }
         proof.may_announce_members(from, self.me(), self.membership())
