@@ -198,7 +198,9 @@ impl Port {
     async fn listen_with_retry(&self, wanted: &mut watch::Receiver<Option<String>>) -> Option<TcpListener> {
         loop {
             let address = wanted.borrow_and_update().clone()?;
-            match listen_on(&address, self.backlog).await {
+            let opened = listen_on(&address, self.backlog).await;
+            self.note_failure(opened.is_err().then(|| address.clone()));
+            match opened {
                 Ok(listener) => {
                     tracing::info!(address, "listening for clients");
                     return Some(listener);
@@ -214,6 +216,12 @@ impl Port {
                 return None;
             }
         }
+    }
+
+    /// Tells `zkd status` at which address this port cannot be opened, if any.
+    fn note_failure(&self, address: Option<String>) {
+        let is_secure = matches!(self.tls_mode, TlsMode::Secure(_));
+        self.context.connections.closed_ports.lock()[usize::from(is_secure)] = address;
     }
 
     async fn hand_over(&mut self, accepted: io::Result<(TcpStream, SocketAddr)>) {

@@ -40,6 +40,8 @@ pub struct Connections {
     pub(super) clients: AtomicU64,
     /// Opens connections of the server to itself.
     pub own: super::OwnConnections,
+    /// For the client port and the secure port: the address from a reconfiguration, if it cannot be opened there.
+    pub closed_ports: Mutex<[Option<String>; 2]>,
     /// The drain of this server.
     pub drain: Drain,
     /// Locked for as long as this server rebalances.

@@ -1,6 +1,7 @@
 //! `zkd member list`, `add`, `remove` and `replace`.
 
 use std::fs;
+use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
@@ -248,6 +249,25 @@ fn a_member_that_cannot_save_a_change_says_so_until_it_can() {
     eventually("the warning ends", || (!status().contains("cannot save")).then_some(()));
     let version = list(&at)["config_version"].as_str().expect("a text").replace("0x", ".dynamic.");
     assert!(fs::read_to_string(&config).expect("reads").contains(&version));
+}
+
+#[test]
+fn a_member_that_cannot_open_its_new_client_port_says_so_until_it_can() {
+    let ensemble = Ensemble::start(3, &format!("{RECONFIG}{ADMIN_SERVER}skipACL=yes\n"));
+    let (leader, [moved, _]) = followers(&ensemble);
+    let at = ensemble[leader].client_address().to_string();
+    let status = || String::from_utf8(zkd(&["status", &at]).stdout).expect("text");
+    let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let line = ensemble[moved].member_line(moved);
+    let addresses = line.trim().split(';').next().expect("an entry");
+    let entry = format!("{addresses};{}", taken.local_addr().expect("an address"));
+
+    zkd(&["cli", "-server", &at, "reconfig", "-add", &entry]);
+    eventually("status warns", || status().contains("cannot listen for clients").then_some(()));
+    assert!(!status().contains("Healthy"));
+
+    zkd(&["cli", "-server", &at, "reconfig", "-add", &format!("{addresses};{}", ensemble[moved].client_address())]);
+    eventually("the warning ends", || status().contains("Healthy").then_some(()));
 }
 
 #[test]

@@ -45,6 +45,7 @@ pub enum Warning {
     NeedsRevocationHost { reason: String },
     RefusedByClients { reason: String },
     RevokedCertificate,
+    ClosedClientPort { address: String },
     DamagedSettings { trust: SettingsTrust },
     IgnoresSettings { protections: BTreeSet<ProtectionKind> },
     KeptProtections { protections: BTreeSet<ProtectionKind> },
@@ -190,6 +191,7 @@ impl Warning {
             }
             Self::RefusedByClients { reason } => format!("has a certificate that clients refuse ({reason})"),
             Self::RevokedCertificate => "has a revoked certificate: give it a new one".into(),
+            Self::ClosedClientPort { address } => format!("cannot listen for clients at {address}, so none can connect"),
             Self::RefusesNewCertificate { reason } => {
                 format!("does not use its new certificate, but would after a restart ({reason})")
             }

@@ -41,7 +41,10 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     let role_status = Arc::clone(&view.role_status.read());
     let me = view.info.my_id;
     let ensemble = role_status.membership.as_ref().map(Membership::committed);
-    let (state, warnings) = (own_state(view), [view.disks.warnings(), view.metrics.warnings()].concat());
+    let state = own_state(view);
+    let mut warnings = [view.disks.warnings(), view.metrics.warnings()].concat();
+    let closed_ports = view.connections.closed_ports.lock().clone();
+    warnings.extend(closed_ports.into_iter().flatten().map(|address| Warning::ClosedClientPort { address }));
     let texts = |reader: PathReader<'_>| -> Vec<_> {
         warnings.iter().map(|warning| warning.text(|path| reader.may_name(&view.database.read(), path))).collect()
     };

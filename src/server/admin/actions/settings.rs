@@ -24,8 +24,7 @@ use crate::metrics::SettingsTrust;
 use crate::security::tls::OwnCertificate;
 use crate::server::admin::settings_store::{EditedSettings, SettingsEdit};
 use crate::server::admin::workers::ADMIN_WORK;
-use crate::wire::ids::Sid;
-use crate::wire::ids::Zxid;
+use crate::wire::ids::{Sid, Zxid};
 
 /// How long the members may take to apply a change.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
