@@ -46,7 +46,7 @@ pub(super) fn recovered_members<'a>(
     };
     // A client port that is in the entry is no longer in zoo.cfg.
     let with_port = |(sid, server): (Sid, &ServerSpec)| {
-        let earlier = || Some(HostPort::new(None, newest?.server(sid)?.client.as_ref()?.port));
+        let earlier = || client_address_after_move(newest?.server(sid)?, server);
         ServerSpec { client: server.client.clone().or_else(earlier), ..server.clone() }
     };
     let named = named.map(|named| Ensemble::new(0, named.servers().map(with_port)));
@@ -55,6 +55,13 @@ pub(super) fn recovered_members<'a>(
     let mut members = named.or_else(|| newest.cloned()).filter(|members| members.voters().next().is_some())?;
     members.set_version(if is_binding { zxid.0 } else { 0 });
     Some(members)
+}
+
+/// A server that stays on its host keeps its address for clients. On another host, only the port is known.
+fn client_address_after_move(before: &ServerSpec, after: &ServerSpec) -> Option<HostPort> {
+    let client = before.client.as_ref()?;
+    let stays = before.addresses.iter().any(|old| after.addresses.iter().any(|new| new.host == old.host));
+    Some(if stays { client.clone() } else { HostPort::new(None, client.port) })
 }
 
 pub(super) fn describe(members: &Ensemble, in_data: Option<&Ensemble>) -> String {
@@ -115,6 +122,9 @@ mod tests {
         let (named, earlier) = (Some(one(1, 0)), Ensemble::parse("server.1=old:1:2;2181").unwrap());
         let moved = recovered_members(named, None.iter(), Some(&earlier), zxid).unwrap();
         assert!(moved.text().contains("h:1:2:participant;0.0.0.0:2181"), "{moved:?}");
+        let bound = Ensemble::parse("server.1=h:1:2;10.0.0.1:2181").unwrap();
+        let kept = recovered_members(Some(one(1, 0)), None.iter(), Some(&bound), zxid).unwrap();
+        assert!(kept.text().contains("h:1:2:participant;10.0.0.1:2181"), "{kept:?}");
         assert!(refuse_secure_port(&earlier, 2181).is_err() && refuse_secure_port(&earlier, 2281).is_ok());
         for wrong in ["1=h:1:2,1=i:1:2", "1=h:1:2:observer", "h"] {
             assert!(parse_members(&[wrong.into()]).is_err(), "{wrong}");
