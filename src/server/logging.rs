@@ -60,9 +60,10 @@ fn parse_level(text: &str) -> Result<String, String> {
     log_filter(text).ok_or_else(|| format!("expected {LOG_FILTERS}"))
 }
 
-/// A quieter log must not switch off the audit log by accident. A later directive for the same target takes precedence.
+/// A quieter log must not switch off the audit log by accident. The library for buckets would log each attempt of each request.
+/// A later directive for the same target takes precedence.
 fn filter_for(level: &str) -> EnvFilter {
-    EnvFilter::new(format!("{AUDIT}=info,{level},{TIMELINE}=off"))
+    EnvFilter::new(format!("{AUDIT}=info,object_store::client::retry=off,{level},{TIMELINE}=off"))
 }
 
 /// Whether a line in the text format belongs to the audit log.

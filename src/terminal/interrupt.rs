@@ -2,6 +2,7 @@
 
 use std::io;
 use std::process;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use tokio::signal::unix::{SignalKind, signal};
@@ -11,6 +12,13 @@ use super::signals::runtime;
 
 /// The exit status that shells report for a process killed by SIGINT.
 pub(crate) const INTERRUPTED: u8 = 130;
+
+static IS_STOPPING: AtomicBool = AtomicBool::new(false);
+
+/// Whether any [`Interrupt`] has received a signal. This is for code that a library calls.
+pub(crate) fn is_stopping() -> bool {
+    IS_STOPPING.load(Ordering::Relaxed)
+}
 
 /// The error of an operation that a signal has stopped.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -44,6 +52,7 @@ impl Interrupt {
                     _ = interrupt.recv() => {}
                     _ = terminate.recv() => {}
                 }
+                IS_STOPPING.store(true, Ordering::Relaxed);
                 if sender.send_replace(true) {
                     process::exit(INTERRUPTED.into());
                 }

@@ -3,6 +3,7 @@
 pub(super) mod absent_log;
 pub(super) mod file_kind;
 
+use std::cell::OnceCell;
 use std::fs::{File, ReadDir};
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -22,7 +23,7 @@ use crate::disk::{ReadOnlyDisk, VERSION_DIR};
 use crate::server::config_files::load;
 use crate::terminal::print_error_line;
 use crate::tools::backup::key_args::IdentityArgs;
-use crate::tools::backup::store::{BackupDisk, BackupError, Location, MANIFEST};
+use crate::tools::backup::store::{BackupDisk, BackupError, Catalog, Location, MANIFEST};
 use crate::tools::offline::PointInTime;
 
 /// What the user names as the source of a database.
@@ -37,6 +38,9 @@ pub(super) struct SourceArgs {
     pub(super) data_log_dir: Option<PathBuf>,
     #[command(flatten)]
     pub(super) identity: IdentityArgs,
+    /// A location is read once, so that all steps of a command see the same backups.
+    #[arg(skip)]
+    pub(super) catalog: OnceCell<Catalog>,
 }
 
 impl SourceArgs {
@@ -45,7 +49,7 @@ impl SourceArgs {
     /// # Errors
     /// If there is no database.
     pub(super) fn open(&self) -> anyhow::Result<Box<dyn Disk>> {
-        self.open_with(Location::disk_of_readable)
+        self.open_with(Catalog::disk_of_readable)
     }
 
     /// The same for a caller that needs only the names of the files, and therefore no key.
@@ -53,7 +57,7 @@ impl SourceArgs {
     /// # Errors
     /// If there is no database.
     pub(super) fn open_names(&self) -> anyhow::Result<Box<dyn Disk>> {
-        self.open_with(Location::disk_of_all)
+        self.open_with(Catalog::disk_of_all)
     }
 
     /// Opens the source to read the database at a point in time. For a backup location, this includes only the logs needed to
@@ -62,12 +66,20 @@ impl SourceArgs {
     /// # Errors
     /// If there is no database that is old enough.
     pub(super) fn open_at(&self, point: &PointInTime) -> anyhow::Result<Box<dyn Disk>> {
-        self.open_with(|location| location.disk_for(point))
+        self.open_with(|catalog| catalog.disk_for(point))
+    }
+
+    /// Opens the latest state that can be read, even if an unreadable backup may be newer.
+    ///
+    /// # Errors
+    /// If there is no database, or no key for it.
+    pub(super) fn open_end(&self) -> anyhow::Result<Box<dyn Disk>> {
+        self.open_with(Catalog::disk_of_latest_readable)
     }
 
     fn open_with(
         &self,
-        read_backups: impl FnOnce(&Location) -> Result<BackupDisk, BackupError>,
+        read_backups: impl FnOnce(&Catalog) -> Result<BackupDisk, BackupError>,
     ) -> anyhow::Result<Box<dyn Disk>> {
         let path = Path::new(&self.source);
         if path.is_file() {
@@ -78,12 +90,10 @@ impl SourceArgs {
             return open_files(config.data_dir.join(VERSION_DIR), data_log_dir.join(VERSION_DIR));
         }
         let Some(snapshots) = files_of(path) else {
-            let context = || format!("{} is neither a data directory nor a configuration file", self.source);
-            let location = Location::open(&self.source).with_context(context)?.with_identities(self.identity.read()?);
-            return Ok(Box::new(
-                read_backups(&location).with_context(|| format!("read the backups in {}", self.source))?,
-            ));
+            let disk = read_backups(self.read_catalog()?);
+            return Ok(Box::new(disk.with_context(|| format!("read the backups in {}", self.source))?));
         };
+        refuse_backup_without_manifest(&snapshots)?;
         let logs = match &self.data_log_dir {
             Some(dir) => files_of(dir).unwrap_or_else(|| dir.join(VERSION_DIR)),
             None => kept_logs(&snapshots).unwrap_or_else(|| snapshots.clone()),
@@ -93,6 +103,17 @@ impl SourceArgs {
             WARNING.call_once(|| print_error_line(format!("zkd: warning: {absent}")));
         }
         open_files(snapshots, logs)
+    }
+
+    fn read_catalog(&self) -> anyhow::Result<&Catalog> {
+        if let Some(catalog) = self.catalog.get() {
+            return Ok(catalog);
+        }
+        let context = || format!("{} is neither a data directory nor a configuration file", self.source);
+        let location = Location::open(&self.source).with_context(context)?.with_identities(self.identity.read()?);
+        let catalog = location.catalog().with_context(|| format!("read the backups in {}", self.source))?;
+        catalog.print_warnings();
+        Ok(self.catalog.get_or_init(|| catalog))
     }
 
     /// Whether the source is a data directory without a log, and the user has not said where that is.
@@ -125,6 +146,25 @@ fn refuse_other_file(path: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Its snapshot would be read like a server's, and its packed log would be left out.
+fn refuse_backup_without_manifest(dir: &Path) -> anyhow::Result<()> {
+    let names = file_names(dir);
+    let is_unpacked = names.iter().any(|name| LogFile::parse(name).is_some());
+    let has_packed_log =
+        names.iter().filter_map(|name| name.strip_suffix(".gz")).any(|name| LogFile::parse(name).is_some());
+    ensure!(
+        is_unpacked || !has_packed_log,
+        "{} has a packed log, but no {MANIFEST}; unpack a copy of its files with gunzip, and give that copy as the source",
+        dir.display()
+    );
+    Ok(())
+}
+
+fn file_names(dir: &Path) -> Vec<String> {
+    let Ok(entries) = dir.read_dir() else { return Vec::new() };
+    entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect()
+}
+
 /// The directory with the files of a database, if the user names a data directory, its `version-2`, or a copy of that one under
 /// another name, such as the old files that `zkd restore` keeps.
 fn files_of(path: &Path) -> Option<PathBuf> {
@@ -138,8 +178,7 @@ fn files_of(path: &Path) -> Option<PathBuf> {
 
 /// Whether a directory contains snapshots or logs and is not a backup folder.
 fn has_files(dir: &Path) -> bool {
-    let Ok(entries) = dir.read_dir() else { return false };
-    let names: Vec<_> = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
+    let names = file_names(dir);
     let is_data = |name: &String| SnapshotFile::parse(name).is_some() || LogFile::parse(name).is_some();
     names.iter().any(is_data) && !names.iter().any(|name| name == MANIFEST)
 }

@@ -102,7 +102,7 @@ fn assert_same(location: &str, server: &Server, zxids: &[Zxid]) {
     let data = ReadOnlyDisk::open(&Directories { data_log_dir: data_dir.clone(), data_dir, autocreate: false });
     let data = data.expect("a data directory");
     for zxid in zxids {
-        let backup = location.disk_for(&PointInTime::After(*zxid)).expect("a backup");
+        let backup = location.catalog().expect("readable").disk_for(&PointInTime::After(*zxid)).expect("a backup");
         assert_eq!(numbers(&backup, Some(*zxid)), numbers(&data, Some(*zxid)), "after {zxid}");
     }
 }
@@ -262,7 +262,12 @@ fn a_continuous_backup_misses_nothing_whatever_is_killed() {
             }
             zxids
         });
-        let backups = || Location::open(text(&location)).and_then(|location| location.backups()).unwrap_or_default();
+        let backups = || {
+            Location::open(text(&location))
+                .and_then(|location| location.catalog())
+                .map(|catalog| catalog.backups)
+                .unwrap_or_default()
+        };
         let last = || backups().first().map_or(Zxid::ZERO, |backup| backup.last_zxid());
         let grows = || {
             let before = last();

@@ -44,7 +44,10 @@ impl Site {
     }
 
     fn backups(&self) -> Vec<Backup> {
-        Location::open(text(&self.location)).and_then(|location| location.backups()).unwrap_or_default()
+        Location::open(text(&self.location))
+            .and_then(|location| location.catalog())
+            .map(|catalog| catalog.backups)
+            .unwrap_or_default()
     }
 
     fn folder(&self, backup: &Backup) -> PathBuf {
@@ -224,14 +227,39 @@ fn a_restore_from_a_damaged_backup_names_a_remedy_that_works() {
 }
 
 #[test]
-fn the_files_of_a_backup_without_a_manifest_are_named_when_they_are_removed() {
+fn a_backup_without_a_manifest_is_named_and_never_removed() {
     let mut site = Site::new();
     site.back_up(&[]);
-    let unfinished = site.backups().remove(0);
-    fs::remove_file(site.folder(&unfinished).join("manifest.json")).expect("removed");
     site.write();
+    site.back_up(&[]);
+    site.write();
+    site.back_up(&["--snapshot-every", "24h"]);
+    let [damaged, older] = &site.backups()[..] else { panic!("two backups") };
+    fs::remove_file(site.folder(damaged).join("manifest.json")).expect("removed");
+    let before = files_in(&site.folder(damaged));
+    let (location, target) = (site.location.clone(), site.directory.path().join("restored"));
+    let restore = ["restore", text(&location), "--data-dir", text(&target)];
+    let complains = |command: &[&str], status| {
+        let output = zkd(command);
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!(output.status.code(), Some(status), "{command:?}: {said}");
+        assert_eq!(said.matches(&format!("{} has no manifest.json", damaged.name())).count(), 1, "{command:?}: {said}");
+        said
+    };
 
-    let said = site.back_up(&[]);
-    assert!(!site.snapshot(&unfinished).exists());
-    assert!(said.contains(&format!("removed {}/snapshot.", unfinished.name())), "{said}");
+    complains(&["backup", "list", text(&location)], 0);
+    complains(&["backup", "verify", text(&location)], 1);
+    site.verify(older);
+    let said = complains(&restore, 1);
+    assert!(said.contains(&format!("give {} as the source", text(&site.folder(older)))), "{said}");
+    let refused = zkd(&["restore", text(&site.folder(damaged)), "--data-dir", text(&target)]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("gunzip"), "{refused:?}");
+
+    // Although no snapshot is due, a new backup begins, so that a restore works again.
+    let last = site.write();
+    complains(&["backup", text(&location), "--server", &site.admin, "--snapshot-every", "24h", "--keep", "1"], 0);
+    assert!(files_in(&site.folder(damaged)) == before);
+    let [newest] = &site.backups()[..] else { panic!("one backup") };
+    assert_eq!(newest.last_zxid().0, last);
+    complains(&restore, 0);
 }

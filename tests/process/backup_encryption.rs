@@ -61,7 +61,10 @@ impl Site {
     }
 
     fn backups(&self) -> Vec<Backup> {
-        Location::open(&self.location).and_then(|location| location.backups()).unwrap_or_default()
+        Location::open(&self.location)
+            .and_then(|location| location.catalog())
+            .map(|catalog| catalog.backups)
+            .unwrap_or_default()
     }
 
     fn files(&self) -> Vec<PathBuf> {

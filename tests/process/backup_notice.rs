@@ -148,7 +148,7 @@ fn recover_uses_a_backup_that_is_newer_than_the_survivor() {
     assert!(recover(&["--backup", text(continued.path()), "--yes"]).status.success());
     ensemble[survivor].configure("");
     ensemble[survivor].start();
-    assert_eq!(last_backup(&ensemble[survivor]), None, "the recovered database has no backup yet");
+    assert!(last_backup(&ensemble[survivor]).is_some(), "a job that does not come back must still be reported");
     assert_eq!(ensemble[survivor].connect().get("/counter").expect("there").0, "20");
 }
 

@@ -343,6 +343,26 @@ fn backups_can_be_verified_and_restored() {
 }
 
 #[test]
+fn backups_can_be_continued() {
+    for release in releases_with("backup") {
+        let mut server = Server::new(ADMIN_SERVER);
+        let backup = server.config_file().with_file_name("backup");
+        copy_directory(&release.join("backup"), &backup);
+        copy_directory(&release.join("standalone/1"), &server.data_dir());
+        server.start();
+        server.connect().create("/new", "data").expect("created");
+        let folders = || fs::read_dir(&backup).expect("a location").count();
+        let before = folders();
+
+        let admin = admin_address(&server).to_string();
+        succeed(&["backup", text_of(&backup), "--server", &admin, "--snapshot-every", "36500d"]);
+        assert_eq!(folders(), before, "{}: a new backup has begun", release.display());
+        succeed(&["backup", "verify", text_of(&backup)]);
+        succeed(&["export", text_of(&backup), "/new"]);
+    }
+}
+
+#[test]
 fn exports_can_be_imported() {
     for release in releases_with("export.jsonl") {
         let server = Server::standalone("");

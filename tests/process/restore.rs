@@ -8,11 +8,13 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
 
+use zkd::tools::offline::zoned_time;
 use zkd::wire::ids::{Sid, Zxid};
 use zkd::wire::jute::JuteWrite;
 use zkd::wire::proto::{Acl, AclBytes, OPEN_ACL, OpCode, Perms, Stat};
 
-use crate::support::{Client, Ensemble, Server, eventually, succeed, zkd};
+use crate::backup::with_admin;
+use crate::support::{Client, Ensemble, Server, binary, eventually, succeed, zkd};
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("UTF-8")
@@ -109,6 +111,38 @@ fn every_znode_is_restored_as_a_client_had_seen_it() {
     restored.start();
     client.reconnect(restored.client_address()).expect("its session is restored, too");
     client.create("/new", "").expect("written");
+}
+
+#[test]
+fn the_printed_command_restores_the_same_point_later() {
+    let (server, admin) = with_admin();
+    let directory = tempfile::tempdir().expect("a directory");
+    let (backups, config) = (directory.path().join("my backups"), directory.path().join("zoo.cfg"));
+    let members = "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6\n";
+    let data_dir = directory.path().join("data");
+    fs::create_dir(&data_dir).expect("created");
+    fs::write(data_dir.join("myid"), "1").expect("written");
+    fs::write(&config, format!("dataDir={}\nclientPort=7\ninitLimit=5\nsyncLimit=2\n{members}", text(&data_dir)))
+        .expect("written");
+    let back_up = || succeed(&["backup", text(&backups), "--server", &admin, "--snapshot-every", "1h"]);
+    let mut client = server.connect();
+    client.create("/app", "").expect("created");
+    back_up();
+
+    for (source, point) in [(&backups, &[][..]), (&server.data_dir(), &["--time", "now"])] {
+        let written = client.set("/app", "wanted").expect("written");
+        back_up();
+        let said = succeed(&[&["restore", text(source), "--config", text(&config), "--force"], point].concat());
+        let line = said.lines().find(|line| line.starts_with("the restore point")).expect("it names the point");
+        assert!(line.contains(&format!("{}, of {}", Zxid(written.mzxid), zoned_time(written.mtime))), "{said}");
+
+        client.set("/app", "later").expect("written");
+        back_up();
+        let arguments = said.lines().find_map(|line| line.strip_prefix("  zkd ")).expect("a command");
+        let again = Command::new("sh").arg("-c").arg(format!("\"$0\" {arguments}")).arg(binary()).output();
+        let again = again.expect("it runs");
+        assert!(again.status.success() && String::from_utf8_lossy(&again.stdout).contains(line), "{again:?}");
+    }
 }
 
 #[test]
@@ -236,7 +270,7 @@ fn a_majority_that_was_skipped_undoes_the_restore_and_loses_no_write() {
     let source = ensemble[Sid(1)].data_dir();
     let config = ensemble[Sid(1)].config_file();
     let said = succeed(&["restore", text(&source), "--zxid", &point, "--config", text(&config), "--force"]);
-    assert!(said.ends_with("they can undo the restore\n"), "{said}");
+    assert!(said.contains("they can undo the restore\n"), "{said}");
     all.into_iter().for_each(|sid| ensemble[sid].launch());
     for sid in all {
         eventually("the member has the later write", || {

@@ -36,7 +36,7 @@ pub(super) fn open_or_wait(
             Err(error @ WriteError::InUse(_)) => error,
             opened => return Ok(WriterTurn::Own(Box::new(opened?))),
         };
-        let (backups, _) = Location::open(address)?.usable_backups()?;
+        let backups = Location::open(address)?.catalog()?.backups;
         if let Some(latest) = Timeline(&backups).latest().filter(|latest| latest.complete_until() >= now) {
             if recipients.is_some_and(|recipients| latest.manifest().recipients != recipients.names()) {
                 bail!("{in_use}; it does not encrypt as this command asks, so restart it with these options");

@@ -93,9 +93,14 @@ impl Copier {
         }
     }
 
-    /// Whether the servers have been found to be the location's ensemble. Until then nothing may be removed.
+    /// Whether the servers have been found to be the location's ensemble.
     pub(super) const fn is_known_ensemble(&self) -> bool {
         self.is_known_ensemble
+    }
+
+    /// The current backup, once it is known to be of these servers. Until then nothing may be removed.
+    pub(super) const fn own_backup(&self) -> Option<&Backup> {
+        if self.is_known_ensemble { self.writer.current() } else { None }
     }
 
     /// The URLs of the members, beginning with the one that answered last.
@@ -143,6 +148,8 @@ impl Copier {
                 {
                     return Err(error);
                 }
+                // Another member's snapshot would only pile up beside it.
+                Err(error) if self.writer.has_unfinished_backup() => return Err(error),
                 Err(error) => failures.push(format!("{error:#}")),
             }
             self.servers.check_interrupt()?;
@@ -153,7 +160,7 @@ impl Copier {
     fn copy_snapshot_of(&mut self, url: &AdminUrl) -> anyhow::Result<Copied> {
         let from = Servers::name(url);
         if self.is_known_ensemble || self.writer.current().is_none() {
-            self.writer.remove_leftovers()?;
+            self.writer.remove_half_written();
         }
         let (asked, has_log) = (Timestamp::now(), self.servers.sends_log(url)?);
         let mut origin = SnapshotOrigin {

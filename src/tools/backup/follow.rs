@@ -3,13 +3,13 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use indicatif::{HumanBytes, HumanCount};
 use jiff::Timestamp;
 use serde::Serialize;
 
 use super::copier::{Copied, Copier, Followed};
-use super::retention::RetentionConfig;
+use super::housekeeping::{Housekeeper, Housekeeping};
 use crate::tools::backup::store::{Backup, WriteError};
 
 /// The longest that a server waits for the next txn before it answers that there is none, in seconds.
@@ -90,23 +90,25 @@ impl fmt::Display for BackupSummary {
 pub(super) fn copy_once(
     copier: &mut Copier,
     snapshot_every: Option<Duration>,
-    keep: &RetentionConfig,
+    housekeeping: &Housekeeping,
 ) -> anyhow::Result<BackupSummary> {
     let mut retries = 0;
-    loop {
-        let result = try_once(copier, snapshot_every, keep);
+    let summary = loop {
+        let result = try_once(copier, snapshot_every);
         if result.is_ok() || retries == RETRIES_MAX || !copier.writer.reload_if_in_doubt().unwrap_or(false) {
-            return result;
+            break result?;
         }
         retries += 1;
+    };
+    if let Some(current) = copier.own_backup() {
+        copier.writer.remove_half_written();
+        let name = current.name();
+        housekeeping.run(name).with_context(|| format!("the backup {name} is stored, but old files remain"))?;
     }
+    Ok(summary)
 }
 
-fn try_once(
-    copier: &mut Copier,
-    snapshot_every: Option<Duration>,
-    keep: &RetentionConfig,
-) -> anyhow::Result<BackupSummary> {
+fn try_once(copier: &mut Copier, snapshot_every: Option<Duration>) -> anyhow::Result<BackupSummary> {
     let is_due =
         snapshot_every.is_none_or(|every| is_due(copier.writer.current(), every)) || copier.writer.needs_new_backup();
     let mut copied = is_due.then(|| copier.copy_snapshot()).transpose()?;
@@ -114,9 +116,6 @@ fn try_once(
     if log == CopiedLog::NeedsSnapshot {
         copied = Some(copier.copy_snapshot()?);
         log = copy_log(copier)?;
-    }
-    if copier.is_known_ensemble() {
-        remove_outdated(copier, keep)?;
     }
     Ok(BackupSummary::new(copier.writer.current(), copied.and_then(|copied| copied.znodes), log != CopiedLog::None))
 }
@@ -144,20 +143,20 @@ pub(super) fn follow(
     copier: &mut Copier,
     snapshot_every: Duration,
     log_every: Duration,
-    keep: &RetentionConfig,
+    housekeeping: Housekeeping,
 ) -> anyhow::Result<()> {
     let members = copier.servers.watch_members()?;
     let mut follower = Follower {
         copier,
         snapshot_every,
         log_every,
-        keep,
+        housekeeper: Housekeeper::start(housekeeping)?,
+        needs_housekeeping: true,
         // Assume at first that the servers can send their log.
         has_log: true,
         last_snapshot: None,
     };
     let mut failures: Option<FailureStreak> = None;
-    let mut has_leftovers = true;
     let mut source = None;
     loop {
         // A member that has stopped sending may have been replaced.
@@ -178,12 +177,7 @@ pub(super) fn follow(
                 if let Some(failures) = failures.take() {
                     tracing::info!("the backup continues after {} s", failures.since.elapsed().as_secs());
                 }
-                if follower.copier.is_known_ensemble()
-                    && std::mem::take(&mut has_leftovers)
-                    && let Err(error) = follower.copier.writer.remove_leftovers()
-                {
-                    tracing::warn!("cannot remove the incomplete files of an earlier backup: {error}");
-                }
+                follower.request_housekeeping();
             }
             Err(error) => {
                 let is_refused = matches!(error.downcast_ref(), Some(WriteError::OtherEnsemble(_)));
@@ -203,7 +197,9 @@ struct Follower<'a> {
     copier: &'a mut Copier,
     snapshot_every: Duration,
     log_every: Duration,
-    keep: &'a RetentionConfig,
+    housekeeper: Housekeeper,
+    /// It does at the start, and after each snapshot.
+    needs_housekeeping: bool,
     has_log: bool,
     /// When the last snapshot was taken. It is not stored if nothing had changed.
     last_snapshot: Option<Instant>,
@@ -212,6 +208,16 @@ struct Follower<'a> {
 impl Follower<'_> {
     fn current_name(&self) -> Option<String> {
         self.copier.writer.current().map(|backup| backup.name().to_owned())
+    }
+
+    fn request_housekeeping(&mut self) {
+        if self.needs_housekeeping
+            && let Some(current) = self.copier.own_backup()
+        {
+            self.copier.writer.remove_half_written();
+            self.housekeeper.request(current);
+            self.needs_housekeeping = false;
+        }
     }
 
     fn step(&mut self) -> anyhow::Result<()> {
@@ -265,7 +271,7 @@ impl Follower<'_> {
             ),
             None => tracing::info!(from, %zxid, "no new snapshot was needed: nothing has changed since the last one"),
         }
-        remove_outdated(self.copier, self.keep)?;
+        self.needs_housekeeping = true;
         Ok(())
     }
 }
@@ -273,34 +279,6 @@ impl Follower<'_> {
 fn is_due(current: Option<&Backup>, every: Duration) -> bool {
     let age = |backup: &Backup| Duration::try_from(Timestamp::now().duration_since(backup.manifest().created));
     current.is_none_or(|backup| age(backup).is_ok_and(|age| age >= every))
-}
-
-/// Removes incomplete files, and the current ensemble's backups that are no longer kept. Damaged backups neither count nor go.
-fn remove_outdated(copier: &Copier, keep: &RetentionConfig) -> anyhow::Result<()> {
-    copier.writer.remove_leftovers()?;
-    let Some(current) = copier.writer.current() else { return Ok(()) };
-    let location = copier.writer.location();
-    let (mut backups, _) = location.usable_backups()?;
-    backups.retain(|backup| backup.ensemble() == current.ensemble());
-    let now = Timestamp::now();
-    // Leaving out damaged backups never makes more of them outdated, so their files need no check in this case.
-    if keep.outdated(&backups, now).is_empty() {
-        return Ok(());
-    }
-    let mut whole = Vec::new();
-    for backup in backups {
-        match location.find_damage(&backup).context("no old backup was removed")? {
-            Some(damage) => tracing::warn!("{damage}; it is left as it is"),
-            None => whole.push(backup),
-        }
-    }
-    let has_current = whole.iter().any(|backup| backup.name() == current.name());
-    ensure!(has_current, "no old backup was removed: the newest one, {}, is damaged or gone", current.name());
-    for backup in keep.outdated(&whole, now).into_iter().filter(|old| old.name() != current.name()) {
-        copier.writer.remove(backup)?;
-        tracing::info!("removed the old backup {}", backup.name());
-    }
-    Ok(())
 }
 
 /// A run of consecutive failures.

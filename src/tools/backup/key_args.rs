@@ -38,7 +38,7 @@ pub(crate) struct IdentityArgs {
     ///
     /// The default is the environment variable ZKD_BACKUP_IDENTITY, which holds the name of such a file or the key itself.
     #[arg(long = "identity", value_name = "FILE")]
-    identity_files: Vec<PathBuf>,
+    pub(crate) identity_files: Vec<PathBuf>,
 }
 
 impl RecipientArgs {

@@ -3,13 +3,14 @@
 use std::fmt::Write;
 use std::process::ExitCode;
 
+use anyhow::bail;
 use clap::Args;
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
 use crate::terminal::print_text;
 use crate::terminal::safe_text::{Safe, json_document};
-use crate::tools::backup::store::{Backup, Location, Period, Timeline, show_keys};
+use crate::tools::backup::store::{Backup, Catalog, Location, Period, Timeline, show_keys};
 use crate::tools::connect_args::wants_json;
 use crate::tools::offline::zoned_time;
 
@@ -24,24 +25,26 @@ pub(super) struct ListArgs {
 }
 
 pub(super) fn list(args: &ListArgs) -> anyhow::Result<ExitCode> {
-    let backups = Location::open(&args.location)?.backups()?;
-    print(args, Timeline(&backups), &backups.iter().map(|backup| (backup, None)).collect::<Vec<_>>())?;
+    let catalog = Location::open(&args.location)?.catalog()?;
+    print(args, &catalog, &catalog.backups.iter().map(|backup| (backup, None)).collect::<Vec<_>>())?;
+    catalog.print_warnings();
+    // A script would take the first of the list for the newest. A running backup lacks its manifest for a moment.
+    if let Some(newer) = catalog.unreadable_after_latest().find(|folder| !folder.lacks_manifest()) {
+        bail!("the list lacks {}, which may be the newest backup", Safe(newer.name()));
+    }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints some backups of a timeline, with what was found in them.
-pub(super) fn print(
-    args: &ListArgs,
-    timeline: Timeline<'_>,
-    backups: &[(&Backup, Option<String>)],
-) -> anyhow::Result<()> {
+/// Prints some backups of a catalog, with what was found in them.
+pub(super) fn print(args: &ListArgs, catalog: &Catalog, backups: &[(&Backup, Option<String>)]) -> anyhow::Result<()> {
+    let timeline = Timeline(&catalog.backups);
     if wants_json(args.json)? {
         let list: Vec<_> = backups.iter().map(|(backup, state)| to_json(timeline, backup, state.as_deref())).collect();
         print_text(&json_document(&list)?);
         return Ok(());
     }
     if backups.is_empty() {
-        print_text(&format!("{} holds no finished backup\n", args.location));
+        print_text(&format!("{}\n", catalog.no_backup()));
         return Ok(());
     }
     let mut text = format!("{:<18} {:<30} {:<30} {:<18} {:>11}", "BACKUP", "FROM", "TO", "LAST TXN", "SIZE");

@@ -5,6 +5,7 @@ mod compare;
 mod copier;
 mod discovery;
 mod follow;
+mod housekeeping;
 pub(super) mod key_args;
 mod list;
 mod member_watch;
@@ -25,6 +26,7 @@ use rustix::process::setpriority_process;
 use self::beside::{WriterTurn, open_or_wait};
 use self::copier::Copier;
 use self::follow::BackupSummary;
+use self::housekeeping::Housekeeping;
 use self::key_args::RecipientArgs;
 use self::list::ListArgs;
 use self::notifier::BackupNotifier;
@@ -37,7 +39,7 @@ use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_text;
 use crate::terminal::safe_text::json_line;
-use crate::tools::backup::store::BackupWriter;
+use crate::tools::backup::store::{BackupWriter, Location};
 use crate::tools::connect_args::ConnectArgs;
 use crate::tools::values::duration;
 
@@ -133,8 +135,11 @@ fn copy(args: &BackupArgs) -> anyhow::Result<ExitCode> {
     }
     let json = remote.json;
     let notifier = BackupNotifier::start(remote.connector.clone(), args.continuous.then_some(args.log_every))?;
-    let mut servers = Servers::new(remote, interrupt);
+    let mut servers = Servers::new(remote, interrupt.clone());
     servers.discover()?;
+    // The writer creates a missing directory first.
+    let housekeeping =
+        || anyhow::Ok(Housekeeping { location: Location::open(location)?, keep: args.keep.clone(), interrupt });
     if args.continuous {
         let mut copier = Copier::new(
             servers,
@@ -144,13 +149,13 @@ fn copy(args: &BackupArgs) -> anyhow::Result<ExitCode> {
             false,
         );
         let snapshot_every = args.snapshot_every.unwrap_or(SNAPSHOT_EVERY_DEFAULT);
-        follow::follow(&mut copier, snapshot_every, args.log_every, &args.keep)?;
+        follow::follow(&mut copier, snapshot_every, args.log_every, housekeeping()?)?;
         return Ok(ExitCode::SUCCESS);
     }
     let summary = match open_or_wait(location, recipients.as_ref(), &servers)? {
         WriterTurn::Own(writer) => {
             let mut copier = Copier::new(servers, *writer, notifier, args.new_ensemble, true);
-            follow::copy_once(&mut copier, args.snapshot_every, &args.keep)?
+            follow::copy_once(&mut copier, args.snapshot_every, &housekeeping()?)?
         }
         WriterTurn::Done(backup) => BackupSummary::of_other_process(&backup),
     };

@@ -17,7 +17,7 @@ pub(super) struct RetentionConfig {
     /// Keep the backups needed to restore to any point in this period, such as 30d, and remove older ones.
     ///
     /// With both --keep and --keep-for, a backup is removed only if neither keeps it. With neither, all backups are kept.
-    /// Backups of another ensemble, and those with a missing file or one of the wrong size, are neither counted nor removed.
+    /// Backups of another ensemble, and damaged or unreadable ones, are neither counted nor removed.
     #[arg(long = "keep-for", value_name = "DURATION", value_parser = retention)]
     time: Option<Duration>,
 }

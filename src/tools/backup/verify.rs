@@ -2,6 +2,7 @@
 
 use std::io;
 use std::process::ExitCode;
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
@@ -12,6 +13,7 @@ use jiff::Timestamp;
 use super::key_args::IdentityArgs;
 use super::list::{ListArgs, print};
 use crate::terminal::interrupt::Interrupt;
+use crate::terminal::print_error_line;
 use crate::terminal::progress::{Progress, Unit};
 use crate::tools::backup::store::{Backup, Location, Timeline};
 use crate::tools::connect_args::wants_json;
@@ -23,12 +25,14 @@ use crate::tools::watched_disk::watch_disk;
 const OK: &str = "ok";
 /// The state of an encrypted backup whose files are sound, if no key was given.
 const NOT_REPLAYED: &str = "checksums ok; not replayed, because it is encrypted and no --identity was given";
+/// How long a running backup may take between its snapshot and its manifest.
+const MANIFEST_FOLLOWS_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
     Each backup is checked against its checksums, and then restored in memory, which needs as much memory as a server. The \
     digests in the snapshot and in the log must match the result. The exit status is 1 if there is no backup, if one cannot be \
-    restored, or if --max-age is exceeded. Gaps between backups are shown, but do not cause a failure.\n\n\
+    read or restored, or if --max-age is exceeded. Gaps between backups are shown, but do not cause a failure.\n\n\
     Without --identity, only the checksums of an encrypted backup are checked, and its state says so.\n\n\
     Example:\n  \
     zkd backup verify /backups --max-age 1h")]
@@ -52,18 +56,18 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let has_keys = !identities.is_empty();
     let location = Location::open(address)?.with_identities(identities);
     // Reading the backups can take long, and must not count as their age.
-    let (backups, now) = (location.backups()?, Timestamp::now());
-    let timeline = Timeline(&backups);
-    let Some(latest) = timeline.latest() else {
+    let (catalog, now) = (location.catalog()?, Timestamp::now());
+    let Some(latest) = Timeline(&catalog.backups).latest() else {
         if wants_json(args.list.json)? {
-            print(&args.list, timeline, &[])?;
+            print(&args.list, &catalog, &[])?;
         }
-        bail!("{address} holds no finished backup");
+        catalog.print_warnings();
+        bail!(catalog.no_backup());
     };
     let is_chosen = |backup: &&Backup| args.name.as_ref().is_none_or(|name| backup.name() == name);
     let interrupt = Interrupt::listen()?;
     let mut verified = Vec::new();
-    for backup in backups.iter().filter(is_chosen) {
+    for backup in catalog.backups.iter().filter(is_chosen) {
         let outcome = check_files(&location, backup, &interrupt).and_then(|()| match location.check_key(backup) {
             Ok(()) => replay(&location, backup, &interrupt).map(|()| OK),
             Err(why) if has_keys => bail!("checksums ok; not replayed: {why}"),
@@ -72,8 +76,25 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
         interrupt.check()?;
         verified.push((backup, Some(outcome.map_or_else(|error| format!("{error:#}"), str::to_owned))));
     }
-    ensure!(!verified.is_empty(), "{address} has no backup {}", args.name.as_deref().unwrap_or_default());
-    print(&args.list, timeline, &verified)?;
+    let mut unreadable: Vec<_> = catalog.unreadable.iter().collect();
+    unreadable.retain(|folder| args.name.as_ref().is_none_or(|name| folder.name() == name));
+    if !unreadable.is_empty() || verified.iter().any(|(_, state)| !is_good(state.as_deref())) {
+        // A running `zkd backup` may have finished or removed these in the meantime.
+        thread::sleep(MANIFEST_FOLLOWS_WITHIN);
+        let later = location.catalog()?;
+        let is_unreadable = |name: &str| later.unreadable.iter().any(|folder| folder.name() == name);
+        let is_there = |name: &str| is_unreadable(name) || later.backups.iter().any(|backup| backup.name() == name);
+        unreadable.retain(|folder| !folder.lacks_manifest() || is_unreadable(folder.name()));
+        verified.retain(|(backup, state)| is_good(state.as_deref()) || is_there(backup.name()));
+    }
+    if !verified.is_empty() {
+        print(&args.list, &catalog, &verified)?;
+    }
+    for folder in &unreadable {
+        print_error_line(format!("zkd: {folder}"));
+    }
+    let name = args.name.as_deref().unwrap_or("that was there at the start");
+    ensure!(!verified.is_empty() || !unreadable.is_empty(), "{address} has no backup {name}");
     let age = Duration::try_from(now.duration_since(latest.complete_until())).unwrap_or_default();
     ensure!(
         args.max_age.is_none_or(|max_age| age <= max_age),
@@ -81,8 +102,13 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
         zoned_time(latest.complete_until().as_millisecond()),
         HumanDuration(age)
     );
-    let is_good = verified.iter().all(|(_, state)| matches!(state.as_deref(), Some(OK | NOT_REPLAYED)));
-    Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let all_are_good = unreadable.is_empty() && verified.iter().all(|(_, state)| is_good(state.as_deref()));
+    Ok(if all_are_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Whether a backup has passed.
+fn is_good(state: Option<&str>) -> bool {
+    matches!(state, Some(OK | NOT_REPLAYED))
 }
 
 fn check_files(location: &Location, backup: &Backup, interrupt: &Interrupt) -> anyhow::Result<()> {

@@ -30,11 +30,13 @@ pub(super) struct LatestBackup {
 
 impl LatestBackup {
     pub(super) fn find(location: &Location) -> anyhow::Result<Self> {
-        let backup = location.backup_for(&PointInTime::Latest)?;
+        let catalog = location.catalog()?;
+        catalog.print_warnings();
+        let backup = catalog.backup_for(&PointInTime::Latest)?;
         location.check_key(&backup)?;
         let address = location.address().to_owned();
-        let end = |each: &Backup| (format!("{}/{}", address.trim_end_matches('/'), each.name()), each.last_zxid());
-        let ends = location.backups()?.iter().map(end).collect();
+        let end = |each: &Backup| (location.address_of(each.name()), each.last_zxid());
+        let ends = catalog.backups.iter().map(end).collect();
         Ok(Self { address, disk: location.disk(&backup), ends, backup })
     }
 

@@ -1,6 +1,7 @@
 //! `zkd restore`: point-in-time restore into the data directories of stopped servers.
 
 mod protections;
+mod restored_point;
 mod target;
 
 use std::io::{self, ErrorKind};
@@ -15,6 +16,7 @@ pub(crate) use target::{
     write_to_all,
 };
 
+use self::restored_point::RestoredPoint;
 use super::load::load_database;
 use super::point_in_time_args::PointInTimeArgs;
 use super::source::SourceArgs;
@@ -39,7 +41,7 @@ use crate::wire::ids::Zxid;
 #[derive(Debug, Args)]
 #[command(after_help = "\
     Stop the servers first. All members of an ensemble need the same database: specify all their configuration files, or run \
-    the same command on each host. The old files are kept in version-2.before-DATE.\n\n\
+    the command that it prints on the other hosts. The old files are kept in version-2.before-DATE.\n\n\
     Without --time, --zxid, --before or --before-delete, the latest state in SOURCE is restored. A point that may lie in a \
     gap between backups or after their end is refused; zkd backup list shows what is available. SOURCE can also be the folder of a \
     single backup.")]
@@ -86,32 +88,38 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     // Only one database is in memory at a time.
     let mut newest = NewestProtections::default();
     if point != PointInTime::Latest
-        && let Ok(latest) = args.source.open_at(&PointInTime::Latest)
+        && let Ok(latest) = args.source.open_end()
     {
         newest.read_end_of_source(&*latest, &interrupt);
     }
     newest.read_servers(&targets, &interrupt);
     let (mut database, read) = load_database(&disk, &found).map_err(advise_on_damage)?;
     drop(disk);
+    let restored = RestoredPoint::find(args, &*source, read.last_zxid)?;
     if point == PointInTime::Latest {
         newest.read_source(&*source, &database);
     }
     print_text(&describe(&point, &found, &database, &read));
+    print_text(&restored.describe());
     let target_epoch = existing.iter().map(|existing| existing.epoch).max().unwrap_or_default();
     let (protections, changes) = newest.compare(&database, Kinship::Unknown { target_epoch }, !args.old_protections);
     print_text(&changes);
     // Clients may have seen everything that the whole source or the directories have.
+    let unreadable = args.source.catalog.get().into_iter().flat_map(|catalog| &catalog.unreadable);
     let epoch = existing
         .iter()
         .map(|existing| existing.epoch_seen_before(read.last_zxid))
         .chain([Existing::of(&*args.source.open_names()?)?.epoch, read.last_zxid.epoch()])
+        .chain(unreadable.map(|folder| folder.zxid().epoch()))
         .max()
         .unwrap_or_default();
     let zxid = zxid_after_restore(Zxid::new(epoch, 0)).context("this history has used up all epochs")?;
+    let command = restored.command(args, existing.iter().any(|existing| existing.files > 0));
     if args.dry_run {
         for target in &targets {
             print_text(&format!("would be written to {}\n", target.directories.data_dir.join(VERSION_DIR).display()));
         }
+        print_text(&format!("to restore this point, run:\n  {command}\n"));
         return Ok(ExitCode::SUCCESS);
     }
     // Version 0 marks a static configuration: a copy at other addresses must not look for the members of the original.
@@ -137,6 +145,7 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
             "restore every member to the same point before you start any: if the members that you skip are a majority, they \
              can undo the restore\n",
         );
+        print_text(&format!("for each other member, run this with its own paths:\n  {command}\n"));
     }
     Ok(ExitCode::SUCCESS)
 }

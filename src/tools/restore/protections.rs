@@ -142,7 +142,7 @@ impl NewestProtections {
             lines.push(format!("the quota of {path} goes back: {limits} -> {restored}"));
         }
         if result.values != restored.values {
-            lines.push("these protections are in force once this server runs zkd 0.4.0 or later".to_owned());
+            lines.push("these protections are in force once this server runs zkd 0.5.0 or later".to_owned());
         }
         (file, lines.iter().map(|line| Safe(line).to_string() + "\n").collect())
     }

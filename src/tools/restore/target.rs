@@ -10,6 +10,7 @@ use jiff::Zoned;
 use crate::database::auth::SavedSettings;
 use crate::database::pipeline::Database;
 use crate::database::storage::epochs::{EpochFile, RESTORE_EPOCH_STEP, is_epoch_of_restore, read_epoch};
+use crate::database::storage::last_backup::{BackupEnd, LAST_BACKUP_FILE};
 use crate::database::storage::last_logged::read_last_logged;
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::snapshot_files::list_snapshots;
@@ -165,6 +166,7 @@ pub(crate) fn write_to_all(
         };
         write_new_database(replacement.disk(), database, zxid, history.clone(), &mut step)
             .and_then(|()| committed.map_or(Ok(()), |zxid| write_committed_zxid(replacement.disk(), zxid)))
+            .and_then(|()| keep_last_backup(directories, replacement.disk()))
             .and_then(|()| protections.as_ref().map(save).transpose())
             .with_context(|| format!("write the new database below {}", directories.data_dir.display()))?;
         written.push(replacement);
@@ -172,6 +174,13 @@ pub(crate) fn write_to_all(
     drop(progress);
     interrupt.check()?;
     put_in_place(written, targets)
+}
+
+/// Otherwise nobody would be told if the backup job does not come back after the incident.
+fn keep_last_backup(old: &Directories, new: &dyn Disk) -> io::Result<()> {
+    let old = ReadOnlyDisk::open(&Directories { autocreate: false, ..old.clone() });
+    let Some(end) = old.ok().and_then(|disk| BackupEnd::read(&disk)) else { return Ok(()) };
+    new.replace(Dir::Snapshots, LAST_BACKUP_FILE, &mut |out| out.write_all(end.text().as_bytes())).map(drop)
 }
 
 /// Locks a server's directories, and begins new ones.

@@ -3,6 +3,7 @@
 #![allow(rustdoc::broken_intra_doc_links, reason = "the help text has brackets")]
 
 use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -153,6 +154,7 @@ fn export_database(job: &Export<'_>, name: &str, interrupt: Interrupt) -> anyhow
         source: name.to_owned(),
         data_log_dir: args.data_log_dir.clone(),
         identity: args.identity.clone(),
+        catalog: OnceCell::new(),
     };
     let point = args.point.point();
     let disk = source.open_at(&point)?;

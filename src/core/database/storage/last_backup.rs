@@ -1,7 +1,6 @@
 //! The file `lastBackup`: how far `zkd backup` has reported its location to be complete.
 //!
-//! It is next to the snapshots, so a restore or an erased directory takes it away with the data that it describes. Apache
-//! servers ignore it.
+//! It is next to the snapshots. Apache servers ignore it.
 
 use super::disk::{Dir, Disk, read_if_exists};
 use crate::time::{Millis, WallTime};

@@ -5,7 +5,8 @@ use std::io;
 
 use super::backup::Backup;
 use super::backup_disk::BackupDisk;
-use super::location::{BackupError, Location};
+use super::catalog::Catalog;
+use super::location::BackupError;
 use super::timeline::{Period, Timeline};
 use crate::database::storage::compression::Compression;
 use crate::database::storage::snapshot::read_snapshot;
@@ -19,13 +20,13 @@ use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::path::is_inside;
 use crate::wire::proto::AclBytes;
 
-impl Location {
+impl Catalog {
     /// The backup from which to restore the database at a point in time.
     ///
     /// # Errors
     /// If no backup is known to have that point, or a file that must be searched is damaged.
     pub fn backup_for(&self, point: &PointInTime) -> Result<Backup, BackupError> {
-        self.backups_for(&self.backups()?, point)?.pop().ok_or_else(|| self.empty())
+        self.backups_for(point)?.pop().ok_or_else(|| self.no_backup())
     }
 
     /// A disk with the database at a point in time and all txns needed to find that point. If clients were deleting a subtree
@@ -34,32 +35,40 @@ impl Location {
     /// # Errors
     /// As [`backup_for`](Self::backup_for).
     pub fn disk_for(&self, point: &PointInTime) -> Result<BackupDisk, BackupError> {
-        let all = self.backups()?;
-        let chosen = self.backups_for(&all, point)?;
-        chosen.iter().try_for_each(|backup| self.check_key(backup))?;
+        let chosen = self.backups_for(point)?;
+        chosen.iter().try_for_each(|backup| self.location.check_key(backup))?;
         if let Some(backup) = chosen.first()
-            && all.iter().any(|other| other.ensemble() != backup.ensemble())
+            && self.backups.iter().any(|other| other.ensemble() != backup.ensemble())
         {
             print_error_line(format!(
                 "zkd: {} has backups of several ensembles; using the backup {} of {}",
-                self.address(),
+                self.location.address(),
                 backup.name(),
                 Safe(&backup.manifest().server)
             ));
         }
-        Ok(BackupDisk::new(&self.objects, &chosen))
+        Ok(BackupDisk::new(&self.location.objects, &chosen))
+    }
+
+    /// A disk with the latest backup that can be read.
+    ///
+    /// # Errors
+    /// If there is none, or no key for it.
+    pub fn disk_of_latest_readable(&self) -> Result<BackupDisk, BackupError> {
+        let latest = Timeline(&self.backups).latest().ok_or_else(|| self.no_backup())?;
+        self.location.check_key(latest)?;
+        Ok(self.location.disk(latest))
     }
 
     /// A disk with the whole history: the snapshots and logs of all backups. Their names can be read without a key.
     ///
     /// # Errors
-    /// If there is no backup, or a manifest is damaged.
+    /// If there is no backup.
     pub fn disk_of_all(&self) -> Result<BackupDisk, BackupError> {
-        let backups = self.backups()?;
-        if backups.is_empty() {
-            return Err(self.empty());
+        if self.backups.is_empty() {
+            return Err(self.no_backup());
         }
-        Ok(BackupDisk::new(&self.objects, &backups))
+        Ok(BackupDisk::new(&self.location.objects, &self.backups))
     }
 
     /// The same without the backups that no key decrypts. It says which ones these are.
@@ -68,29 +77,42 @@ impl Location {
     /// As [`disk_of_all`](Self::disk_of_all), or if no backup is left.
     pub fn disk_of_readable(&self) -> Result<BackupDisk, BackupError> {
         let (backups, locked): (Vec<_>, Vec<_>) =
-            self.backups()?.into_iter().partition(|backup| self.check_key(backup).is_ok());
-        let mut missing_keys = locked.iter().filter_map(|backup| self.check_key(backup).err());
+            self.backups.iter().cloned().partition(|backup| self.location.check_key(backup).is_ok());
+        let mut missing_keys = locked.iter().filter_map(|backup| self.location.check_key(backup).err());
         if backups.is_empty() {
-            return Err(missing_keys.next().map_or_else(|| self.empty(), BackupError::from));
+            return Err(missing_keys.next().map_or_else(|| self.no_backup(), BackupError::from));
         }
         missing_keys.for_each(|why| print_error_line(format!("zkd: one backup is left out: {why}")));
-        Ok(BackupDisk::new(&self.objects, &backups))
+        Ok(BackupDisk::new(&self.location.objects, &backups))
     }
 
-    fn empty(&self) -> BackupError {
-        BackupError::Empty(self.address().to_owned())
+    /// Fails unless `latest` is known to have the latest state.
+    fn refuse_newer_unreadable(&self, latest: &Backup) -> Result<(), BackupError> {
+        let Some(newer) = self.unreadable_after_latest().next() else { return Ok(()) };
+        Err(BackupError::NewerUnreadable {
+            unreadable: newer.name().to_owned(),
+            readable: self.location.address_of(latest.name()),
+            until: zoned_time(latest.complete_until().as_millisecond()),
+        })
     }
 
     /// The backups whose txns are needed, the newest first. The last one has the snapshot.
-    fn backups_for(&self, all: &[Backup], point: &PointInTime) -> Result<Vec<Backup>, BackupError> {
+    fn backups_for(&self, point: &PointInTime) -> Result<Vec<Backup>, BackupError> {
+        let all = &self.backups;
         let timeline = Timeline(all);
-        let latest = timeline.latest().ok_or_else(|| self.empty())?;
+        let latest = timeline.latest().ok_or_else(|| self.no_backup())?;
         let at_zxid = |zxid: Zxid| {
             (timeline.at_zxid(zxid), all.iter().all(|backup| zxid < backup.first_zxid()), zxid > latest.last_zxid())
         };
         let (what, (found, is_early, is_late)) = match point {
-            PointInTime::Latest => return Ok(vec![latest.clone()]),
-            PointInTime::BeforeDelete(path) => return self.backups_with_deletion(timeline, latest, path),
+            PointInTime::Latest => {
+                self.refuse_newer_unreadable(latest)?;
+                return Ok(vec![latest.clone()]);
+            }
+            PointInTime::BeforeDelete(path) => {
+                self.refuse_newer_unreadable(latest)?;
+                return self.backups_with_deletion(timeline, latest, path);
+            }
             PointInTime::After(zxid) => (format!("transaction {zxid}"), at_zxid(*zxid)),
             PointInTime::Before(zxid) => {
                 (format!("the state before transaction {zxid}"), at_zxid(Zxid(zxid.0.saturating_sub(1))))
@@ -102,6 +124,9 @@ impl Location {
             }
         };
         let Some((newest, others)) = found.split_first() else {
+            if is_late {
+                self.refuse_newer_unreadable(latest)?;
+            }
             let why = match (is_early, is_late) {
                 (true, _) => "is before the oldest backup",
                 (_, true) => "is after the end of the backups; if the servers still have it, run zkd backup again",
@@ -113,8 +138,7 @@ impl Location {
             None => Ok(vec![(*newest).clone()]),
             Some(other) => {
                 let folder = |backup: &Backup| {
-                    let location = self.address().trim_end_matches('/');
-                    format!("{location}/{} (of {})", backup.name(), Safe(&backup.manifest().server))
+                    format!("{} (of {})", self.location.address_of(backup.name()), Safe(&backup.manifest().server))
                 };
                 Err(BackupError::Ambiguous { what, folders: [folder(newest), folder(other)] })
             }
@@ -163,8 +187,11 @@ impl Location {
     }
 
     fn find_deletion(&self, backups: &[Backup], path: &str) -> Result<Option<LogPosition>, BackupError> {
-        backups.iter().try_for_each(|backup| self.check_key(backup))?;
-        match find_position(&BackupDisk::new(&self.objects, backups), &PointInTime::BeforeDelete(path.to_owned())) {
+        backups.iter().try_for_each(|backup| self.location.check_key(backup))?;
+        match find_position(
+            &BackupDisk::new(&self.location.objects, backups),
+            &PointInTime::BeforeDelete(path.to_owned()),
+        ) {
             Err(PointInTimeError::NotDeleted(_)) => Ok(None),
             other => Ok(Some(other?)),
         }
@@ -185,7 +212,7 @@ impl Location {
         let after = gap.filter(is_long_ago).map_or(Zxid::ZERO, |gap| gap.from.1);
         let name = backup.manifest().snapshot().decrypted_name();
         let mut changes = ChildChanges { path, after, changed: HashSet::new(), created: HashSet::new() };
-        let snapshot = self.disk(backup).open(Dir::Snapshots, name, 0)?;
+        let snapshot = self.location.disk(backup).open(Dir::Snapshots, name, 0)?;
         read_snapshot(snapshot, Compression::Gz, name, &mut changes).map_err(io::Error::other)?;
         if changes.changed.is_subset(&changes.created) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! A backup location: listing its backups and verifying their integrity.
+//! A backup location: its address and its folders, and the integrity of a backup in it.
 
 use std::io;
 use std::path::Path;
@@ -6,7 +6,8 @@ use std::path::Path;
 use super::backup::Backup;
 use super::backup_disk::BackupDisk;
 use super::encryption::MissingKey;
-use super::manifest::{MANIFEST, MANIFEST_BYTES_MAX, Manifest, ManifestError};
+use super::folder_name::FolderName;
+use super::manifest::{MANIFEST, MANIFEST_BYTES_MAX};
 use super::objects::{Objects, is_bucket};
 use super::part::{Damage, check_part, find_damage};
 use crate::tools::offline::PointInTimeError;
@@ -26,28 +27,28 @@ pub enum BackupError {
     /// The location cannot be read, or a file is damaged.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// A manifest cannot be used.
-    #[error("{folder}/{MANIFEST} is damaged: {error}; to use the other backups, move the folder {folder} elsewhere")]
-    Manifest {
-        /// The folder of the backup.
-        folder: String,
-        /// What is wrong.
-        error: ManifestError,
-    },
-    /// A later version has written the manifest.
-    #[error("{folder}/{MANIFEST}: {error}")]
-    Newer {
-        /// The folder of the backup.
-        folder: String,
-        /// Which format it has.
-        error: ManifestError,
-    },
     /// A backup is encrypted, and no key fits.
     #[error(transparent)]
     MissingKey(#[from] MissingKey),
     /// There is no finished backup.
     #[error("{0} holds no finished backup")]
     Empty(String),
+    /// All folders are unreadable.
+    #[error("{0} holds no backup that can be read")]
+    NoneReadable(String),
+    /// The latest state may be in a folder that cannot be read.
+    #[error(
+        "the backup {unreadable} cannot be read, and may be the newest; to use the older one that is complete until {until}, \
+         give {readable} as the source"
+    )]
+    NewerUnreadable {
+        /// The name of that folder.
+        unreadable: String,
+        /// The address of the latest backup that can be read.
+        readable: String,
+        /// The time at which that one ends.
+        until: String,
+    },
     /// The point in time may be before, between or after the backups.
     #[error("{why}. {available}")]
     NotCovered {
@@ -89,30 +90,13 @@ impl Location {
         &self.address
     }
 
-    /// All finished backups, the newest first.
-    ///
-    /// # Errors
-    /// If the location cannot be read, or one of the manifests is damaged.
-    pub fn backups(&self) -> Result<Vec<Backup>, BackupError> {
-        let (backups, damaged) = self.usable_backups()?;
-        damaged.into_iter().next().map_or(Ok(backups), Err)
-    }
-
-    /// The finished backups whose manifests can be read, the newest first, and what is wrong with the others.
-    ///
-    /// # Errors
-    /// If the location cannot be read.
-    pub fn usable_backups(&self) -> Result<(Vec<Backup>, Vec<BackupError>), BackupError> {
-        let (mut backups, mut damaged) = (Vec::new(), Vec::new());
-        for folder in self.folders()? {
-            match self.backup(folder) {
-                Ok(backup) => backups.extend(backup),
-                Err(error @ BackupError::Io(_)) => return Err(error),
-                Err(error) => damaged.push(error),
-            }
+    /// The address of one of its folders.
+    #[must_use]
+    pub fn address_of(&self, folder: &str) -> String {
+        match self.only {
+            Some(_) => self.address.clone(),
+            None => format!("{}/{folder}", self.address.trim_end_matches('/')),
         }
-        backups.sort_by(|a, b| (b.manifest().created, b.name()).cmp(&(a.manifest().created, a.name())));
-        Ok((backups, damaged))
     }
 
     /// The folders that can be backups, finished or not.
@@ -121,18 +105,6 @@ impl Location {
             return Ok(vec![folder.clone()]);
         }
         Ok(self.objects.folders()?.into_iter().filter(|name| is_backup_name(name)).collect())
-    }
-
-    /// Returns `None` if the backup is not finished.
-    pub(super) fn backup(&self, folder: String) -> Result<Option<Backup>, BackupError> {
-        let text = self.objects.read_small(&folder, MANIFEST, MANIFEST_BYTES_MAX);
-        let text = text.map_err(|error| io::Error::new(error.kind(), format!("read {folder}/{MANIFEST}: {error}")))?;
-        let Some(text) = text else { return Ok(None) };
-        match Manifest::parse(&text) {
-            Ok(manifest) => Ok(Some(Backup::new(folder, manifest))),
-            Err(error @ ManifestError::Newer(_)) => Err(BackupError::Newer { folder, error }),
-            Err(error) => Err(BackupError::Manifest { folder, error }),
-        }
     }
 
     /// A backup as a read-only data directory.
@@ -182,8 +154,6 @@ fn single_backup(address: &str) -> io::Result<Option<(Objects, String)>> {
     parent.zip(folder).map(|(parent, folder)| Ok((Objects::open(parent)?, folder.to_owned()))).transpose()
 }
 
-/// Whether a folder can be that of a backup: 16 digits. If another history has begun with the same zxid, a number follows.
 fn is_backup_name(name: &str) -> bool {
-    let (zxid, number) = name.split_once('-').unwrap_or((name, "1"));
-    zxid.len() == 16 && zxid.bytes().all(|b| b.is_ascii_hexdigit()) && number.parse::<u32>().is_ok()
+    FolderName::parse(name).is_some()
 }

@@ -3,7 +3,8 @@
 use std::io;
 
 use super::backup::Backup;
-use super::encryption::{AGE_SUFFIX, AgeIdentities, AgeRecipients, MissingKey};
+use super::catalog::Catalog;
+use super::encryption::{AgeIdentities, AgeRecipients, MissingKey};
 use super::location::{BackupError, Location};
 
 impl Location {
@@ -21,37 +22,36 @@ impl Location {
     pub fn check_key(&self, backup: &Backup) -> Result<(), MissingKey> {
         self.objects.identities.check(backup.name(), &backup.manifest().recipients)
     }
+}
 
-    /// The recipients for a writer that was given none: those of the first of its usable `backups`.
+impl Catalog {
+    /// The recipients for a writer that was given none: those of the newest backup.
     ///
     /// # Errors
-    /// If they are unknown, because only a damaged or unfinished backup is encrypted.
-    pub(super) fn inherited_recipients(&self, backups: &[Backup]) -> Result<AgeRecipients, BackupError> {
+    /// If they are unknown, because the newest encrypted backup cannot be read.
+    pub(super) fn inherited_recipients(&self) -> Result<AgeRecipients, BackupError> {
         let ask = |why: String| {
             let choose = "pass --recipient or --recipients-file, or --no-encryption to write unencrypted backups";
-            io::Error::other(format!("{}: {why}; {choose}", self.address()))
+            io::Error::other(format!("{}: {why}; {choose}", self.location.address()))
         };
-        let recipients_of = |backup: &Backup| {
-            let mut recipients = AgeRecipients::default();
-            for name in &backup.manifest().recipients {
-                recipients.add(name).map_err(|error| ask(format!("the backup {}: {error}", backup.name())))?;
-            }
-            Ok(recipients)
-        };
-        if let Some(newest) = backups.first().filter(|newest| !newest.manifest().recipients.is_empty()) {
-            return recipients_of(newest);
-        }
-        for folder in self.folders()? {
-            if backups.iter().all(|backup| backup.name() != folder)
-                && self.objects.files(&folder)?.iter().any(|(name, _)| name.ends_with(AGE_SUFFIX))
-            {
-                // Another process may have finished it in the meantime.
-                let finished = self.backup(folder.clone()).ok().flatten();
-                let finished = finished.filter(|backup| !backup.manifest().recipients.is_empty());
-                let why = format!("{folder} has encrypted files, but no usable manifest that names their keys");
-                return recipients_of(&finished.ok_or_else(|| ask(why))?);
+        let newest = self.backups.first();
+        let mut recipients = AgeRecipients::default();
+        if let Some(newest) = newest {
+            for name in &newest.manifest().recipients {
+                recipients.add(name).map_err(|error| ask(format!("the backup {}: {error}", newest.name())))?;
             }
         }
-        Ok(AgeRecipients::default())
+        for folder in &self.unreadable {
+            let is_newer = newest.is_none_or(|newest| folder.begins_after(newest));
+            // A manifest that is only out of reach may name newer keys.
+            let decides = is_newer && (recipients.names().is_empty() || folder.was_not_read());
+            let why = match folder.is_encrypted() {
+                Some(true) if decides => "has encrypted files, but no usable manifest that names their keys",
+                None if decides => "cannot be read (check its owner), and may be encrypted",
+                _ => continue,
+            };
+            return Err(ask(format!("{} {why}", folder.name())).into());
+        }
+        Ok(recipients)
     }
 }

@@ -50,10 +50,10 @@ impl LogMerger {
         recipients: &AgeRecipients,
     ) -> io::Result<Option<Manifest>> {
         let Some(parts) = manifest.log().last_chunk::<MERGED_PARTS>() else { return Ok(None) };
-        let level = leading_zeros(&parts[0]);
+        let level = merge_level(&parts[0].name);
         let bytes: u64 = parts.iter().map(|part| part.bytes).sum();
         let is_readable = |part| recipients.names().is_empty() || self.unencrypted(part).is_some();
-        if bytes > MERGED_BYTES_MAX || parts.iter().any(|part| leading_zeros(part) != level || !is_readable(part)) {
+        if bytes > MERGED_BYTES_MAX || parts.iter().any(|part| merge_level(&part.name) != level || !is_readable(part)) {
             return Ok(None);
         }
         let (first, last) = (&parts[0], &parts[MERGED_PARTS - 1]);
@@ -88,7 +88,8 @@ impl fmt::Debug for LogMerger {
     }
 }
 
-fn leading_zeros(part: &BackupPart) -> usize {
-    let digits = part.name.trim_start_matches("log.");
+/// The leading zeros in the name of a part. A merged part has more than each that it replaces.
+pub(super) fn merge_level(name: &str) -> usize {
+    let digits = name.trim_start_matches("log.");
     digits.len() - digits.trim_start_matches('0').len()
 }

@@ -6,19 +6,21 @@
 //! LOCATION/0000000100000003/manifest.json           the files, their lengths and checksums
 //! ```
 //!
-//! Each folder is one backup: a snapshot and the log after it. The manifest is written last and replaced as a whole, so
-//! a folder without one is an unfinished backup. Unpacked, the files are those of an Apache server: `gunzip` is enough
-//! to use them, after `age --decrypt` if their names end in `.age`. [`Location`] finds backups, [`BackupDisk`] reads them
-//! like a data directory, and [`BackupWriter`] writes them.
+//! Each folder is one backup: a snapshot and the log after it. The manifest is written last and replaced as a whole.
+//! Unpacked, the files are those of an Apache server: `gunzip` is enough to use them, after `age --decrypt` if their names
+//! end in `.age`. The [`Catalog`] of a [`Location`] has its backups, [`BackupDisk`] reads them like a data directory, and
+//! [`BackupWriter`] writes them.
 
 mod backup;
 mod backup_disk;
 mod bucket;
+mod catalog;
 mod choose;
 mod commit;
 mod encryption;
 mod evidence;
 mod expansion;
+mod folder_name;
 mod idle_work;
 mod lineage;
 mod location;
@@ -28,7 +30,9 @@ mod manifest;
 mod merge;
 mod objects;
 mod pack;
+mod pack_log;
 mod part;
+mod removal;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -37,6 +41,7 @@ mod writer;
 
 pub use backup::Backup;
 pub use backup_disk::BackupDisk;
+pub use catalog::{Catalog, UnreadableFolder};
 pub use encryption::{AgeIdentities, AgeKeyError, AgeRecipients, MissingKey, PRIVATE_KEY_PREFIX, show_keys};
 pub use evidence::{SnapshotSource, txn_fingerprint};
 pub use lineage::{OtherEnsemble, Relation, SnapshotOrigin};
@@ -44,5 +49,6 @@ pub use location::{BackupError, Location};
 pub(crate) use manifest::MANIFEST;
 pub use manifest::{BackupPart, Manifest, ManifestError};
 pub use part::Damage;
+pub(crate) use removal::REPLACED_FILES_STAY;
 pub use timeline::{Period, Timeline};
 pub use writer::{BackupWriter, WriteError};

@@ -1,15 +1,15 @@
 //! The files of a backup location, in a directory or a bucket. All calls block.
 
-use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path as FilePath, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::TryStreamExt;
+use jiff::Timestamp;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{GetResultPayload, ObjectStore, ObjectStoreExt};
+use object_store::{GetResultPayload, ListResult, ObjectMeta, ObjectStore, ObjectStoreExt};
 use tokio::runtime::{Builder, Runtime};
 
 use super::bucket::{Bucket, ResumedDownload, split_address};
@@ -33,6 +33,14 @@ pub(super) struct Objects {
 pub(super) enum Backend {
     Directory(PathBuf),
     Bucket(Arc<Bucket>),
+}
+
+/// A file in the listing of a folder.
+pub(super) struct StoredFile {
+    pub(super) name: String,
+    pub(super) bytes: u64,
+    /// How long ago it was written.
+    pub(super) age: Duration,
 }
 
 impl Objects {
@@ -63,7 +71,7 @@ impl Objects {
 
     /// The names of the folders.
     pub(super) fn folders(&self) -> io::Result<Vec<String>> {
-        let list = self.wait(self.store.list_with_delimiter(Some(&self.prefix)))?;
+        let list = self.list(&self.prefix)?;
         Ok(list.common_prefixes.iter().filter_map(|path| path.filename().map(str::to_owned)).collect())
     }
 
@@ -79,19 +87,39 @@ impl Objects {
         }
     }
 
-    /// The lengths of a folder's files in a bucket, where one listing saves a request for each. Empty for a directory.
-    pub(super) fn listed_sizes(&self, folder: &str) -> io::Result<HashMap<Path, u64>> {
-        let Backend::Bucket(_) = &self.backend else { return Ok(HashMap::new()) };
-        let path = self.prefix.clone().join(folder);
-        let files: Vec<_> = self.wait(self.store.list(Some(&path)).try_collect())?;
-        Ok(files.into_iter().map(|file| (file.location, file.size)).collect())
+    /// The files in a folder.
+    pub(super) fn files(&self, folder: &str) -> io::Result<Vec<StoredFile>> {
+        let list = self.list(&self.prefix.clone().join(folder))?;
+        let now_ms = Timestamp::now().as_millisecond();
+        let stored = |file: &ObjectMeta| {
+            let age_ms = now_ms.saturating_sub(file.last_modified.timestamp_millis());
+            Some(StoredFile {
+                name: file.location.filename()?.to_owned(),
+                bytes: file.size,
+                age: Duration::from_millis(age_ms.try_into().unwrap_or(0)),
+            })
+        };
+        Ok(list.objects.iter().filter_map(stored).collect())
+    }
+
+    fn list(&self, path: &Path) -> io::Result<ListResult> {
+        match &self.backend {
+            Backend::Bucket(bucket) => bucket.list(path),
+            Backend::Directory(_) => self.wait(self.store.list_with_delimiter(Some(path))),
+        }
     }
 
     /// Opens a file. Returns its length, too.
     pub(super) fn read(&self, folder: &str, name: &str) -> io::Result<(u64, Box<dyn Read + Send>)> {
         let path = self.path(folder, name);
         if let Backend::Bucket(bucket) = &self.backend {
-            let download = ResumedDownload::begin(bucket, &path)?;
+            let download = match ResumedDownload::begin(bucket, &path) {
+                // The library believes these at once, but a gateway or a replica can be wrong for a moment.
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
+                    ResumedDownload::begin(bucket, &path)?
+                }
+                other => other?,
+            };
             return Ok((download.size(), Box::new(download)));
         }
         let result = self.wait(self.store.get(&path))?;

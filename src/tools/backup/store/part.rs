@@ -1,5 +1,6 @@
 //! Reads the files of a backup, and rejects those that are missing, truncated or modified.
 
+use std::collections::HashMap;
 use std::io::{self, Cursor, ErrorKind, Read};
 
 use flate2::read::GzDecoder;
@@ -7,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::encryption::AGE_SUFFIX;
 use super::manifest::BackupPart;
-use super::objects::Objects;
+use super::objects::{Backend, Objects};
 
 /// A part up to this length is kept in memory while it is read, in bytes. A longer one is read twice.
 const WHOLE_BYTES_MAX: u64 = 16 << 20;
@@ -83,9 +84,14 @@ impl Damage {
 
 /// The first of `parts` that is missing or has the wrong length. No file is read.
 pub(super) fn find_damage(objects: &Objects, folder: &str, parts: &[BackupPart]) -> io::Result<Option<Damage>> {
-    let listed = objects.listed_sizes(folder).map_err(|error| cannot_read(folder, &error))?;
+    let listed = match objects.backend {
+        // One listing saves a request for each file.
+        Backend::Bucket(_) => objects.files(folder).map_err(|error| cannot_read(folder, &error))?,
+        Backend::Directory(_) => Vec::new(),
+    };
+    let listed: HashMap<_, _> = listed.into_iter().map(|file| (file.name, file.bytes)).collect();
     for part in parts {
-        if listed.get(&objects.path(folder, &part.name)) == Some(&part.bytes) {
+        if listed.get(&part.name) == Some(&part.bytes) {
             continue;
         }
         // With some providers a listing lags behind the writes, so it does not prove damage.

@@ -1,6 +1,7 @@
-use std::fs;
+use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::Path;
+use std::time::SystemTime;
 
 use flate2::write::GzEncoder;
 use jiff::Timestamp;
@@ -23,6 +24,9 @@ use crate::wire::proto::{AclBytes, OPEN_ACL, OpCode};
 use crate::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
 
 const SECOND_MS: i64 = 1000;
+
+/// Damages a file.
+type Harm = fn(&Path);
 
 /// What a txn does. Its time in seconds is its zxid.
 #[derive(Clone, Copy)]
@@ -119,6 +123,10 @@ fn two_backups() -> (TempDir, Location) {
     (directory, location)
 }
 
+fn catalog(location: &Location) -> Catalog {
+    location.catalog().expect("a readable location")
+}
+
 fn zxids(disk: &dyn Disk) -> Result<Vec<i64>, String> {
     let mut zxids = Vec::new();
     let gaps = each_txn(disk, Zxid::ZERO, |entry| {
@@ -131,7 +139,7 @@ fn zxids(disk: &dyn Disk) -> Result<Vec<i64>, String> {
 #[test]
 fn a_backup_reads_like_a_data_directory() {
     let (_directory, location) = two_backups();
-    let backups = location.backups().expect("sound");
+    let backups = catalog(&location).backups;
     let ranges: Vec<_> = backups.iter().map(|backup| (backup.first_zxid().0, backup.last_zxid().0)).collect();
     assert_eq!(ranges, [(10, 14), (5, 10)]);
     assert_eq!((backups[1].first_time(), backups[1].last_time()), (time(5), time(10)));
@@ -142,13 +150,12 @@ fn a_backup_reads_like_a_data_directory() {
     let mut end = Vec::new();
     disk.open(Dir::Logs, "log.6", 16).expect("a log").read_to_end(&mut end).expect("sound");
     assert_eq!(end.len() as u64 + 16, disk.size(Dir::Logs, "log.6").expect("a size"));
-    assert_eq!(zxids(&location.disk_of_all().expect("backups")), Ok((6..=14).collect()));
+    assert_eq!(zxids(&catalog(&location).disk_of_all().expect("backups")), Ok((6..=14).collect()));
     location.verify(&backups[0], &mut |_| Ok(())).expect("sound");
 }
 
 #[test]
 fn a_missing_shortened_or_changed_part_is_refused_with_its_name() {
-    type Harm = fn(&Path);
     let harms: [(Harm, &str); 4] = [
         (|path| fs::remove_file(path).expect("removed"), "the file is missing"),
         (|path| fs::write(path, &fs::read(path).expect("read")[1..]).expect("written"), "bytes instead of"),
@@ -159,7 +166,7 @@ fn a_missing_shortened_or_changed_part_is_refused_with_its_name() {
         for name in ["snapshot.a.gz", "log.b.gz", "log.d.gz"] {
             let (directory, location) = two_backups();
             harm(&directory.path().join("000000000000000a").join(name));
-            let backup = location.backup_for(&PointInTime::Latest).expect("the manifest is sound");
+            let backup = catalog(&location).backup_for(&PointInTime::Latest).expect("the manifest is sound");
             let says = |error: String| {
                 let expected = format!("000000000000000a/{name} is damaged: ");
                 assert!(error.contains(&expected) && error.contains(why), "{error}");
@@ -177,7 +184,7 @@ fn a_missing_shortened_or_changed_part_is_refused_with_its_name() {
 
 /// The names of the files of the newest backup.
 fn files(location: &Location) -> Vec<String> {
-    location.backups().expect("sound")[0].manifest().files().iter().map(|part| part.name.clone()).collect()
+    catalog(location).backups[0].manifest().files().iter().map(|part| part.name.clone()).collect()
 }
 
 fn origin(zxid: i64) -> SnapshotOrigin {
@@ -211,13 +218,13 @@ fn a_writer_continues_where_another_one_has_ended() {
     // The next process finds what a killed one had begun.
     let unfinished = path.join("0000000000000009");
     fs::create_dir(&unfinished).expect("created");
-    for name in ["snapshot.9.gz", "snapshot.9.gz#1"] {
+    for name in ["tmp.snapshot.9.gz", "snapshot.9.gz#1"] {
         fs::write(unfinished.join(name), "part of a file").expect("written");
     }
     fs::write(path.join("0000000000000005/manifest.json#1"), "{").expect("written");
     fs::write(path.join("0000000000000005").join(temporary_name("log.a.gz")), "begun").expect("written");
     let mut writer = BackupWriter::open(address).expect("nobody else");
-    writer.remove_leftovers().expect("removed");
+    writer.remove_half_written();
     assert!(!unfinished.exists());
     assert_eq!(fs::read_dir(path.join("0000000000000005")).expect("there").count(), 3);
     let refused = writer.add_log(&log(11, &five)[..], None).expect_err("a txn is missing").to_string();
@@ -226,7 +233,7 @@ fn a_writer_continues_where_another_one_has_ended() {
     writer.add_log(&log(10, &five)[..], Some(Zxid(12))).expect("stored").expect("txns");
     let location = Location::open(address).expect("there");
     assert_eq!(files(&location), ["snapshot.5.gz", "log.6.gz", "log.a.gz"]);
-    assert_eq!(zxids(&location.disk_for(&PointInTime::Latest).expect("a backup")), Ok((6..=12).collect()));
+    assert_eq!(zxids(&catalog(&location).disk_for(&PointInTime::Latest).expect("a backup")), Ok((6..=12).collect()));
 }
 
 #[test]
@@ -239,7 +246,7 @@ fn damaged_snapshots_and_logs_are_not_stored() {
     assert!(matches!(writer.add_snapshot(&bytes[..], &origin(5)), Err(WriteError::Snapshot(_))));
     assert!(writer.add_snapshot(&b"not found"[..], &origin(5)).is_err());
     assert!(writer.current().is_none());
-    assert!(writer.location().backups().expect("readable").is_empty());
+    assert!(catalog(writer.location()).backups.is_empty());
 
     // Servers may send compressed files.
     for compression in [Compression::Gz, Compression::Snappy] {
@@ -247,15 +254,15 @@ fn damaged_snapshots_and_logs_are_not_stored() {
         packed.write_all(&snapshot()).expect("memory");
         writer.add_snapshot(&packed.finish().expect("memory")[..], &origin(5)).expect("stored");
     }
-    let names: Vec<_> = writer.location().backups().expect("sound").iter().map(|b| b.name().to_owned()).collect();
+    let names: Vec<_> = catalog(writer.location()).backups.iter().map(|b| b.name().to_owned()).collect();
     assert_eq!(names, ["0000000000000005-2", "0000000000000005"], "another history may begin with the same zxid");
     let mut changed = log(6, &[Change::Create("/a"); 3]);
     let middle = changed.len() / 2;
     changed[middle] ^= 1;
     assert!(matches!(writer.add_log(&changed[..], None), Err(WriteError::Log(_))));
     assert_eq!(files(writer.location()), ["snapshot.5.gz"]);
-    for backup in writer.location().backups().expect("sound") {
-        writer.remove(&backup).expect("removed");
+    for backup in catalog(writer.location()).backups {
+        writer.location().remove(&backup, &|| Ok(())).expect("removed");
     }
     assert_eq!(fs::read_dir(directory.path()).expect("there").count(), 0);
 }
@@ -271,7 +278,7 @@ fn small_parts_become_larger_ones() {
     let names = files(writer.location());
     assert_eq!(names[..4], ["snapshot.5.gz", "log.06.gz", "log.026.gz", "log.46.gz"]);
     assert_eq!(names.len(), 3 + 70 % 32);
-    let disk = writer.location().disk_for(&PointInTime::Latest).expect("a backup");
+    let disk = catalog(writer.location()).disk_for(&PointInTime::Latest).expect("a backup");
     assert_eq!(zxids(&disk), Ok((6..76).collect()));
 }
 
@@ -303,7 +310,7 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 #[test]
 fn the_newest_backup_before_a_moment_is_chosen() {
     let (_directory, location) = two_backups();
-    let chosen = |point| location.backup_for(&point).ok().map(|backup| backup.first_zxid().0);
+    let chosen = |point| catalog(&location).backup_for(&point).ok().map(|backup| backup.first_zxid().0);
     assert_eq!(chosen(PointInTime::Latest), Some(10));
     assert_eq!(
         [4, 5, 9, 10, 14, 15].map(|zxid| chosen(PointInTime::After(Zxid(zxid)))),
@@ -312,7 +319,7 @@ fn the_newest_backup_before_a_moment_is_chosen() {
     assert_eq!([5, 6, 10, 11].map(|zxid| chosen(PointInTime::Before(Zxid(zxid)))), [None, Some(5), Some(5), Some(10)]);
     let at = |ms| chosen(PointInTime::Time(ms));
     assert_eq!([4999, 5000, 9999, 10_000, 14_000, 14_001].map(at), [None, Some(5), Some(5), Some(10), Some(10), None]);
-    let error = location.backup_for(&PointInTime::Time(0)).expect_err("too early").to_string();
+    let error = catalog(&location).backup_for(&PointInTime::Time(0)).expect_err("too early").to_string();
     assert!(error.contains("is before the oldest backup") && error.contains("(transaction 0x5) to "), "{error}");
 }
 
@@ -321,9 +328,9 @@ fn a_deletion_is_found_in_older_backups_and_across_two() {
     let (_directory, location) = two_backups();
     let find = |path: &str| {
         let point = PointInTime::BeforeDelete(path.to_owned());
-        let disk = location.disk_for(&point).map_err(|error| error.to_string())?;
+        let disk = catalog(&location).disk_for(&point).map_err(|error| error.to_string())?;
         let found = find_position(&disk, &point).map_err(|error| error.to_string())?;
-        let snapshot = location.backup_for(&point).expect("found before").first_zxid().0;
+        let snapshot = catalog(&location).backup_for(&point).expect("found before").first_zxid().0;
         Ok::<_, String>((
             snapshot,
             found.until.map(|zxid| zxid.0),
@@ -337,23 +344,170 @@ fn a_deletion_is_found_in_older_backups_and_across_two() {
 }
 
 #[test]
-fn a_location_without_backups_or_with_a_damaged_manifest_is_refused() {
-    let (directory, location) = two_backups();
-    let manifest = directory.path().join("000000000000000a").join(MANIFEST);
-    fs::write(&manifest, "{\"format\": 7}").expect("written");
-    let error = location.backups().expect_err("a newer format").to_string();
-    assert!(
-        error.contains("000000000000000a/manifest.json: it has format 7") && error.contains("newer zkd"),
-        "{error}"
-    );
-    fs::write(&manifest, "{\"format\": 1}").expect("written");
-    let error = location.backups().expect_err("damaged").to_string();
-    assert!(error.starts_with("000000000000000a/manifest.json is damaged: "), "{error}");
+fn a_location_without_backups_is_refused() {
     let empty = tempfile::tempdir().expect("a directory");
     let address = empty.path().to_str().expect("text");
     let location = Location::open(address).expect("a directory");
-    assert!(matches!(location.backup_for(&PointInTime::Latest), Err(BackupError::Empty(_))));
+    assert!(matches!(catalog(&location).backup_for(&PointInTime::Latest), Err(BackupError::Empty(_))));
     for address in [&format!("{address}/missing"), "s3:///prefix", "ftp://bucket/prefix"] {
         assert!(Location::open(address).is_err(), "{address}");
     }
+}
+
+/// Ways to make a manifest unusable, and what is then said about it.
+const MANIFEST_HARMS: [(Harm, &str); 4] = [
+    (|path| fs::remove_file(path).expect("removed"), " has no manifest.json"),
+    (|path| fs::write(path, "{\"format\": 7}").expect("written"), "/manifest.json: it has format 7"),
+    (|path| fs::write(path, "{\"format\": 1}").expect("written"), "/manifest.json is damaged: "),
+    (|path| File::create(path).and_then(|file| file.set_len(1 << 30)).expect("extended"), "exceeds the limit"),
+];
+
+#[test]
+fn an_unreadable_old_backup_is_named_and_hides_only_its_own_points() {
+    for (harm, said) in MANIFEST_HARMS {
+        let (directory, location) = two_backups();
+        harm(&directory.path().join("0000000000000005").join(MANIFEST));
+
+        let catalog = catalog(&location);
+        let [unreadable] = &catalog.unreadable[..] else { panic!("{catalog:?}") };
+        let warning = unreadable.to_string();
+        assert!(warning.contains("0000000000000005") && warning.contains(said), "{warning}");
+        assert_eq!(catalog.backup_for(&PointInTime::Latest).expect("the newest").last_zxid(), Zxid(14));
+        assert!(catalog.backup_for(&PointInTime::After(Zxid(7))).is_err());
+    }
+}
+
+#[test]
+fn an_older_backup_is_not_taken_for_an_unreadable_newer_one() {
+    for (harm, _) in MANIFEST_HARMS {
+        let (directory, location) = two_backups();
+        harm(&directory.path().join("000000000000000a").join(MANIFEST));
+
+        let catalog = catalog(&location);
+        let deletion = PointInTime::BeforeDelete("/x/a".to_owned());
+        for point in [PointInTime::Latest, deletion, PointInTime::After(Zxid(12)), PointInTime::Time(12 * SECOND_MS)] {
+            let error = catalog.backup_for(&point).expect_err("there may be more").to_string();
+            assert!(error.contains("000000000000000a cannot be read"), "{error}");
+            assert!(error.contains("/0000000000000005 as the source"), "{error}");
+        }
+        assert!(catalog.backup_for(&PointInTime::After(Zxid(7))).is_ok());
+    }
+}
+
+#[test]
+fn the_snapshot_of_a_killed_run_stays_and_stops_nothing() {
+    let (directory, location) = two_backups();
+    let left = directory.path().join("000000000000000e/snapshot.e.gz");
+    fs::write(&left, "whole, but without a manifest").expect("written");
+    assert_eq!(catalog(&location).backup_for(&PointInTime::Latest).expect("nothing is newer").last_zxid(), Zxid(14));
+
+    let mut writer = BackupWriter::open(location.address()).expect("a directory");
+    assert!(!writer.needs_new_backup());
+    writer.remove_half_written();
+    let continuing = SnapshotOrigin { relation: Relation::Continues, ..origin(14) };
+    writer.add_snapshot(&snapshot()[..], &continuing).expect("stored");
+    assert_eq!(writer.current().map(Backup::name), Some("000000000000000e-2"));
+    assert_eq!(fs::read(&left).expect("still there"), b"whole, but without a manifest");
+}
+
+#[test]
+fn a_backup_whose_manifest_could_not_be_written_is_finished_later() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut writer = BackupWriter::open(directory.path().to_str().expect("text")).expect("a directory");
+    let obstacle = directory.path().join("0000000000000005").join(temporary_name(MANIFEST));
+    let obstruct = Before(Some(|| fs::create_dir(&obstacle).expect("created")));
+
+    assert!(writer.add_snapshot(obstruct.chain(&snapshot()[..]), &origin(5)).is_err());
+    assert!(writer.reload_if_in_doubt().is_err());
+    fs::remove_dir(&obstacle).expect("removed");
+
+    assert!(writer.reload_if_in_doubt().expect("finished"));
+    assert_eq!(writer.current().map(Backup::name), Some("0000000000000005"));
+    assert!(catalog(writer.location()).unreadable.is_empty());
+}
+
+/// An empty source that calls a function when it is first read.
+struct Before<F>(Option<F>);
+
+impl<F: FnOnce()> Read for Before<F> {
+    fn read(&mut self, _: &mut [u8]) -> std::io::Result<usize> {
+        if let Some(call) = self.0.take() {
+            call();
+        }
+        Ok(0)
+    }
+}
+
+/// A backup whose first 32 parts were merged. Also returns the backup as it was just before that.
+fn merged_backup() -> (TempDir, BackupWriter, Backup) {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut writer = BackupWriter::open(directory.path().to_str().expect("text")).expect("a directory");
+    writer.add_snapshot(&snapshot()[..], &origin(5)).expect("stored");
+    let mut before = None;
+    for zxid in 6..40 {
+        if zxid == 37 {
+            before = writer.current().cloned();
+        }
+        writer.add_log(&log(zxid, &[Change::Create("/a")])[..], None).expect("stored");
+    }
+    (directory, writer, before.expect("a backup"))
+}
+
+fn names_in(folder: &Path) -> Vec<String> {
+    let entries = fs::read_dir(folder).expect("there").map(|entry| entry.expect("readable").file_name());
+    let mut names: Vec<_> = entries.map(|name| name.into_string().expect("text")).collect();
+    names.sort();
+    names
+}
+
+fn make_old(path: &Path) {
+    let long_ago = SystemTime::now() - 2 * REPLACED_FILES_STAY;
+    File::open(path).and_then(|file| file.set_modified(long_ago)).expect("changed");
+}
+
+#[test]
+fn only_parts_that_a_merge_has_replaced_an_hour_ago_are_removed() {
+    let (directory, writer, outdated) = merged_backup();
+    let (location, current) = (writer.location(), writer.current().expect("a backup"));
+    let folder = directory.path().join(current.name());
+    for name in ["notes.txt", "log.7", "log.99.gz"] {
+        fs::write(folder.join(name), "somebody's").expect("written");
+    }
+    let all = names_in(&folder);
+    let sweep = |backup| {
+        location.remove_replaced(backup, &|| Ok(())).expect("no failure");
+        names_in(&folder)
+    };
+
+    let merged = folder.join("log.06.gz");
+    all.iter().map(|name| folder.join(name)).filter(|file| *file != merged).for_each(|file| make_old(&file));
+    assert_eq!(sweep(current), all, "a reader may have the manifest from before the merge");
+    make_old(&merged);
+    assert_eq!(sweep(&outdated), all, "a store may send an outdated manifest");
+
+    let aside = directory.path().join("aside");
+    fs::rename(&merged, &aside).expect("moved");
+    assert_eq!(sweep(current).len(), all.len() - 1, "the small parts are the only copy");
+    fs::rename(&aside, &merged).expect("moved back");
+
+    let named = ["log.06.gz", "log.26.gz", "log.27.gz"];
+    let others = ["log.7", "log.99.gz", MANIFEST, "notes.txt", "snapshot.5.gz"];
+    assert_eq!(sweep(current), [&named[..], &others].concat());
+    location.verify(current, &mut |_| Ok(())).expect("sound");
+}
+
+#[test]
+fn a_removal_that_was_stopped_is_not_taken_for_damage_and_can_be_finished() {
+    let (directory, location) = two_backups();
+    let oldest = catalog(&location).backups.pop().expect("a backup");
+    let folder = directory.path().join(oldest.name());
+    let stop_without_manifest = || fs::metadata(folder.join(MANIFEST)).map(drop);
+
+    assert!(location.remove(&oldest, &stop_without_manifest).is_err());
+    let left = catalog(&location);
+    assert!(left.unreadable.is_empty() && folder.join("snapshot.5.gz").exists(), "{left:?}");
+    assert_eq!(left.half_removed, [oldest.name()]);
+
+    location.finish_removal(oldest.name(), &|| Ok(())).expect("removed");
+    assert!(!folder.exists());
 }

@@ -1,17 +1,12 @@
-//! Writes and removes files of a backup location.
+//! Writes files of a backup location.
 
 use std::error::Error;
 use std::fs;
-use std::io::{self, ErrorKind, Write};
-use std::time::Duration;
-
-use futures_util::TryStreamExt;
-use jiff::Timestamp;
-use object_store::ObjectStoreExt;
+use std::io::{self, Write};
 
 use super::bucket::ObjectUpload;
 use super::objects::{Backend, Objects};
-use crate::disk::{Directory, NewFile, remove_gradually, sync_dir, wait_until_freed};
+use crate::disk::{Directory, NewFile, sync_dir};
 
 /// A large file is sent to a bucket in pieces of this size, in bytes. S3 takes 10,000 of them.
 const PIECE_BYTES: usize = 16 << 20;
@@ -43,54 +38,6 @@ impl Objects {
             }
         };
         Ok(Upload { target, folder: folder.to_owned(), name: name.to_owned() })
-    }
-
-    /// The names of all files in a folder, and how long ago each was written.
-    pub(super) fn files(&self, folder: &str) -> io::Result<Vec<(String, Duration)>> {
-        let path = self.prefix.clone().join(folder);
-        let files: Vec<_> = self.wait(self.store.list(Some(&path)).try_collect())?;
-        let now = Timestamp::now().as_millisecond();
-        let age = |written_ms: i64| Duration::from_millis(u64::try_from(now - written_ms).unwrap_or(0));
-        let named = files.iter().filter_map(|file| {
-            let name = file.location.filename()?.to_owned();
-            Some((name, age(file.last_modified.timestamp_millis())))
-        });
-        Ok(named.collect())
-    }
-
-    /// Removes a file. It is not an error if there is none.
-    pub(super) fn remove(&self, folder: &str, name: &str) -> io::Result<()> {
-        let removed = match &self.backend {
-            Backend::Bucket(_) => self.wait(self.store.delete(&self.path(folder, name))),
-            // Backups are often on the disk of a server.
-            Backend::Directory(location) => Directory::open(&location.join(folder))
-                .and_then(|dir| remove_gradually(&dir, name).and_then(|()| dir.sync())),
-        };
-        wait_until_freed();
-        match removed {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(io::Error::other(format!("cannot remove {folder}/{name}: {error}")))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Removes partial files left by a killed process. In a bucket they are invisible, and its lifecycle rules remove them.
-    pub(super) fn remove_unfinished_files(&self, folder: &str) -> io::Result<()> {
-        let Backend::Directory(directory) = &self.backend else { return Ok(()) };
-        for entry in fs::read_dir(directory.join(folder))? {
-            let entry = entry?;
-            // While the local store writes a file, its name ends in # and a number. `NewFile` puts a word in front.
-            let name = entry.file_name();
-            let number = name.to_str().and_then(|name| name.rsplit_once('#')).map(|(_, number)| number);
-            let is_temporary = name.to_str().is_some_and(|name| name.starts_with("tmp.log."));
-            if is_temporary || number.is_some_and(|number| number.bytes().all(|b| b.is_ascii_digit())) {
-                fs::remove_file(entry.path())?;
-            }
-        }
-        // Remove the folder if it is empty. An error means that it still has files.
-        let _not_empty = fs::remove_dir(directory.join(folder));
-        Ok(())
     }
 }
 

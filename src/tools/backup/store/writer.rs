@@ -1,7 +1,7 @@
 //! Writes backups: a snapshot, the log after it, and after each file a new manifest.
 //!
 //! Whatever is written is parsed on the way, so a manifest never names a file that a server could not read. If the process ends at
-//! any time, the location has the backup as the last manifest describes it; other files are removed by the next process.
+//! any time, the location has the backup as the last manifest describes it.
 
 use std::io::{self, Read, Write};
 use std::time::{Duration, Instant};
@@ -9,32 +9,28 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 
 use super::backup::Backup;
+use super::catalog::{Catalog, UnreadableFolder};
 use super::commit::{CommitError, Committer, ManifestVersion};
 use super::encryption::AgeRecipients;
-use super::evidence::{TailReader, Witness, txn_fingerprint};
+use super::evidence::TailReader;
+use super::folder_name::FolderName;
 use super::lineage::{Lineage, OtherEnsemble, Relation, SnapshotOrigin};
 use super::location::{BackupError, Location};
 use super::locked_directory::LockedDirectory;
-use super::manifest::{BackupPart, MANIFEST, MANIFEST_BYTES_MAX, Manifest};
+use super::manifest::{BackupPart, Manifest};
 use super::merge::LogMerger;
 use super::objects::is_bucket;
 use super::pack::Packer;
+use super::pack_log::{PackedLog, pack_log};
 use super::part::Damage;
-use super::upload::Upload;
 use crate::database::storage::compression::Compression;
-use crate::database::storage::log_files::{LogFile, follows};
-use crate::database::storage::snapshot::{RECORD_BYTES_MAX, SnapshotError, read_snapshot};
+use crate::database::storage::snapshot::{SnapshotError, read_snapshot};
 use crate::database::storage::snapshot_files::SnapshotFile;
-use crate::database::storage::txn_log::{LogError, LogFault, LogReader, LogStep, put_header, put_record};
+use crate::database::storage::txn_log::LogError;
 use crate::wire::ids::Zxid;
-use crate::wire::txn::{LogEntry, TxnHeader};
 
-/// The approximate maximum size of a part of the log, in bytes.
-const LOG_BYTES_MAX: u64 = 32 << 20;
 /// A backup with this many files is not continued: its manifest is rewritten with each one. A day of `--continuous` has fewer.
 const FILES_MAX: usize = 30_000;
-/// How long to keep files that a merge has replaced: a reader may still be using an older manifest.
-const REPLACED_FILES_STAY: Duration = Duration::from_secs(3600);
 /// How often the manifest of an idle ensemble is renewed in a bucket, which may keep every version.
 const BUCKET_CONFIRMED_EVERY: Duration = Duration::from_secs(60);
 /// How often the files of the current backup are listed in a bucket, where requests are slow and cost money.
@@ -48,6 +44,10 @@ pub struct BackupWriter {
     current: Option<Backup>,
     /// What is wrong with the files of `current`. Its manifest still identifies the ensemble and the recipients.
     damage: Option<Damage>,
+    /// The folders that could not be read when `current` was chosen.
+    unreadable: Vec<UnreadableFolder>,
+    /// A new backup whose snapshot is stored, and whose manifest may not be. Nobody else would finish or remove it.
+    unfinished: Option<Backup>,
     /// When the files of `current` were last checked.
     checked: Instant,
     /// Whether the location may differ from `current`: a manifest may have been stored although that was reported as failed, or
@@ -121,14 +121,13 @@ impl BackupWriter {
         if location.only.is_some() {
             return Err(WriteError::SingleBackup(address.to_owned()));
         }
-        let (backups, damaged) = location.usable_backups()?;
-        for error in damaged {
-            tracing::warn!("{error}; it is left as it is");
-        }
+        let catalog = location.catalog()?;
         let mut writer = Self {
             location,
             current: None,
             damage: None,
+            unreadable: Vec::new(),
+            unfinished: None,
             checked: Instant::now(),
             is_in_doubt: false,
             confirmed: None,
@@ -138,14 +137,21 @@ impl BackupWriter {
             merger: LogMerger::default(),
             directory,
         };
-        writer.continue_newest(backups)?;
+        writer.continue_newest(catalog)?;
         Ok(writer)
     }
 
-    /// Makes the first of the location's `backups` the current one, and checks its files.
-    fn continue_newest(&mut self, backups: Vec<Backup>) -> Result<(), WriteError> {
-        self.inherit_recipients(&backups)?;
-        let newest = backups.into_iter().next();
+    /// Makes the newest backup that can be read the current one, and checks its files.
+    fn continue_newest(&mut self, catalog: Catalog) -> Result<(), WriteError> {
+        for folder in &catalog.unreadable {
+            if self.unreadable.iter().all(|known| known.name() != folder.name()) {
+                tracing::warn!("{folder}; it is left as it is");
+            }
+        }
+        let inherited = self.inherit_recipients(&catalog);
+        self.unreadable = catalog.unreadable;
+        inherited?;
+        let newest = catalog.backups.into_iter().next();
         // Known damage stays, because a wrong checksum would not be found again.
         if self.damage.is_some() && newest == self.current {
             return Ok(());
@@ -163,10 +169,11 @@ impl BackupWriter {
     }
 
     /// In a bucket, another process may have begun an encrypted backup. A writer that has encrypted once never stops.
-    fn inherit_recipients(&mut self, backups: &[Backup]) -> Result<(), WriteError> {
-        let is_newest_encrypted = backups.first().is_some_and(|newest| !newest.manifest().recipients.is_empty());
+    fn inherit_recipients(&mut self, catalog: &Catalog) -> Result<(), WriteError> {
+        let is_newest_encrypted =
+            catalog.backups.first().is_some_and(|newest| !newest.manifest().recipients.is_empty());
         if self.inherits_recipients && (is_newest_encrypted || self.recipients.names().is_empty()) {
-            self.recipients = self.location.inherited_recipients(backups)?;
+            self.recipients = catalog.inherited_recipients()?;
         }
         Ok(())
     }
@@ -187,7 +194,33 @@ impl BackupWriter {
     #[must_use]
     pub fn needs_new_backup(&self) -> bool {
         let is_full = self.current().is_some_and(|backup| backup.manifest().files().len() >= FILES_MAX);
-        self.has_other_recipients() || self.is_damaged() || is_full
+        self.has_other_recipients() || self.is_damaged() || self.is_overtaken() || is_full
+    }
+
+    /// Whether an unreadable backup has taken over from the current one. Until a newer one begins, a restore is refused.
+    fn is_overtaken(&self) -> bool {
+        let Some(current) = &self.current else { return false };
+        self.unreadable.iter().any(|folder| folder.may_go_beyond(current) && folder.zxid() <= current.last_zxid())
+    }
+
+    /// Whether a new backup still lacks its manifest. Call [`reload_if_in_doubt`](Self::reload_if_in_doubt) before another begins.
+    #[must_use]
+    pub const fn has_unfinished_backup(&self) -> bool {
+        self.unfinished.is_some()
+    }
+
+    /// Stores the manifest of the unfinished backup, unless its snapshot is gone or another process has taken its folder.
+    fn finish_backup(&mut self) -> Result<(), WriteError> {
+        let Some(backup) = &self.unfinished else { return Ok(()) };
+        let (objects, folder) = (&self.location.objects, backup.name());
+        if objects.size(folder, &backup.manifest().snapshot().name)?.is_some() {
+            match self.committer.commit(objects, folder, &ManifestVersion::NONE, backup.manifest()) {
+                Ok(()) | Err(CommitError::OtherWriter) => {}
+                Err(CommitError::Io(error)) => return Err(error.into()),
+            }
+        }
+        self.unfinished = None;
+        Ok(())
     }
 
     /// After a manifest could not be stored or a file was found damaged, continues with whatever the location has now. Returns
@@ -199,13 +232,14 @@ impl BackupWriter {
         // The operator may move a damaged backup away at any time.
         if self.is_in_doubt || self.is_damaged() {
             self.check_directory()?;
-            let (backups, _) = self.location.usable_backups()?;
+            self.finish_backup()?;
+            let catalog = self.location.catalog()?;
             if let Some(current) = &self.current
-                && backups.iter().all(|backup| backup.name() != current.name())
+                && catalog.backups.iter().all(|backup| backup.name() != current.name())
             {
                 tracing::warn!("the current backup is gone: {} has no {}", self.location.address(), current.name());
             }
-            self.continue_newest(backups)?;
+            self.continue_newest(catalog)?;
         }
         Ok(std::mem::take(&mut self.is_in_doubt))
     }
@@ -259,11 +293,12 @@ impl BackupWriter {
     /// See [`WriteError`]. The current backup then stays as it is.
     pub fn add_snapshot(&mut self, source: impl Read, origin: &SnapshotOrigin) -> Result<u64, WriteError> {
         self.check_directory()?;
-        let folder = self.unused_folder(origin.zxid)?;
+        // Even a folder without a manifest may be somebody's only copy.
+        let folder = FolderName::next(origin.zxid, &self.location.folders()?).to_string();
         let added = self.add_snapshot_in(folder.clone(), source, origin);
         if added.is_err() {
-            // This removes the new folder if it is empty. Whatever else is left, the next run removes.
-            let _left = self.location.objects.remove_unfinished_files(&folder);
+            // This removes the new folder if it is empty.
+            let _left = self.location.objects.remove_half_written(&folder);
         }
         added
     }
@@ -274,8 +309,15 @@ impl BackupWriter {
         source: impl Read,
         origin: &SnapshotOrigin,
     ) -> Result<u64, WriteError> {
-        let (backups, _) = self.location.usable_backups()?;
-        self.inherit_recipients(&backups)?;
+        let mut catalog = self.location.catalog()?;
+        // `origin` was compared with the current backup, even if the store has just failed to send its manifest.
+        if let Some(current) = &self.current
+            && catalog.unreadable.iter().any(|folder| folder.name() == current.name())
+        {
+            catalog.backups.insert(0, current.clone());
+        }
+        self.inherit_recipients(&catalog)?;
+        let backups = catalog.backups;
         // Backups are ordered by this time, so it must not go back with the clock.
         let after_newest =
             backups.first().and_then(|newest| newest.manifest().created.checked_add(Duration::from_nanos(1)).ok());
@@ -315,7 +357,9 @@ impl BackupWriter {
         manifest.snapshot_source = Some(source);
         manifest.witnesses = Some(survey.witnesses());
         manifest.recipients = self.recipients.names().to_vec();
+        self.unfinished = Some(Backup::new(folder.clone(), manifest.clone()));
         self.store(folder, &ManifestVersion::NONE, manifest)?;
+        self.unfinished = None;
         self.damage = None;
         Ok(survey.znodes)
     }
@@ -344,11 +388,11 @@ impl BackupWriter {
         match self.merger.merge(&self.location.objects, &folder, &manifest, &self.recipients) {
             Ok(Some(merged)) => manifest = merged,
             Ok(None) => {}
-            Err(error) => {
-                // A merge reads earlier parts, and would fail at a damaged one with every retry.
-                let Some(damage) = Damage::reported_by(&error) else { return Err(error.into()) };
-                return Err(self.note_damage(damage));
-            }
+            Err(error) => match Damage::reported_by(&error) {
+                Some(damage) => return Err(self.note_damage(damage)),
+                // The earlier parts may be archived. The backup is just as good with small ones.
+                None => tracing::debug!(%error, "cannot merge the last parts of the log"),
+            },
         }
         self.store(folder, &version, manifest)?;
         Ok(Some(part))
@@ -380,63 +424,16 @@ impl BackupWriter {
         Ok(())
     }
 
-    /// Removes files that no manifest names: those of an unfinished backup, and after an hour also those that were replaced.
-    ///
-    /// # Errors
-    /// Errors of the location.
-    pub fn remove_leftovers(&self) -> Result<(), WriteError> {
-        let objects = &self.location.objects;
-        for folder in self.location.folders()? {
-            let manifest = match self.location.backup(folder.clone()) {
-                Ok(backup) => backup.map(|backup| backup.manifest().clone()),
-                // Without a readable manifest, it is unknown which files belong to the backup.
-                Err(_) => continue,
-            };
-            let is_named = |name: &str| {
-                manifest
-                    .as_ref()
-                    .is_some_and(|manifest| name == MANIFEST || manifest.files().iter().any(|part| part.name == name))
-            };
-            for (name, age) in objects.files(&folder)? {
-                // In a bucket, another process may be about to finish the backup.
-                let is_abandoned = manifest.is_none() && !is_bucket(self.location.address());
-                if !is_named(&name) && (is_abandoned || age > REPLACED_FILES_STAY) {
-                    objects.remove(&folder, &name)?;
-                    if manifest.is_none() {
-                        tracing::info!("removed {folder}/{name}: its backup has no {MANIFEST}, so it is unfinished");
-                    }
-                }
-            }
-            objects.remove_unfinished_files(&folder)?;
+    /// Frees the space of files that a killed process had begun to write.
+    pub fn remove_half_written(&self) {
+        if self.directory.is_none() {
+            return;
         }
-        Ok(())
-    }
-
-    /// Removes a whole backup.
-    ///
-    /// # Errors
-    /// Errors of the location.
-    pub fn remove(&self, backup: &Backup) -> Result<(), WriteError> {
-        let objects = &self.location.objects;
-        // Without its manifest, it is an unfinished backup, whose other files are removed now or by the next process.
-        objects.remove(backup.name(), MANIFEST)?;
-        for (name, _) in objects.files(backup.name())? {
-            objects.remove(backup.name(), &name)?;
-        }
-        objects.remove_unfinished_files(backup.name())?;
-        Ok(())
-    }
-
-    /// The folder for a snapshot. Another history of the same ensemble may have begun with the same zxid.
-    fn unused_folder(&self, zxid: Zxid) -> Result<String, WriteError> {
-        let name = format!("{:016x}", zxid.0);
-        let names = (2..).map(|number| format!("{name}-{number}"));
-        for folder in std::iter::once(name.clone()).chain(names) {
-            if self.location.objects.read_small(&folder, MANIFEST, MANIFEST_BYTES_MAX)?.is_none() {
-                return Ok(folder);
+        for folder in self.location.folders().unwrap_or_default() {
+            if let Err(error) = self.location.objects.remove_half_written(&folder) {
+                tracing::debug!(%error, folder, "cannot remove half-written files");
             }
         }
-        Err(WriteError::InUse(self.location.address().to_owned()))
     }
 
     /// A bucket cannot be locked. If somebody else has written the manifest or begun a newer backup, this process must read
@@ -445,7 +442,7 @@ impl BackupWriter {
         let Some(backup) = &self.current else { return Ok(ManifestVersion::NONE) };
         if is_bucket(self.location.address()) {
             for folder in self.location.folders()?.into_iter().filter(|folder| folder.as_str() > backup.name()) {
-                let other = self.location.backup(folder).ok().flatten();
+                let other = self.location.backup(&folder).ok();
                 if other.is_some_and(|other| other.manifest().created > backup.manifest().created) {
                     return Err(self.doubt(CommitError::OtherWriter));
                 }
@@ -462,79 +459,6 @@ impl BackupWriter {
             CommitError::Io(error) => error.into(),
         }
     }
-}
-
-/// A part of the log that is ready to be stored.
-struct PackedLog {
-    part: BackupPart,
-    upload: Upload,
-    unencrypted: Option<Vec<u8>>,
-}
-
-/// Packs a part of a log file into the upload that `begin` makes for its name. Returns `None` if it has no txn that follows
-/// the manifest's log. The manifest gets the evidence in these txns, but not the part.
-fn pack_log(
-    source: impl Read,
-    manifest: &mut Manifest,
-    until: Option<Zxid>,
-    recipients: &AgeRecipients,
-    begin: impl FnOnce(&str) -> io::Result<Upload>,
-) -> Result<Option<PackedLog>, WriteError> {
-    let mut reader = LogReader::open(source, "the log that the server sent", RECORD_BYTES_MAX)?;
-    let (after, mut fingerprint) = (manifest.log_end(), None);
-    let mut note = |entry: &LogEntry<'_>| {
-        fingerprint = Some((entry.header, entry.digest));
-        if let Some(witnesses) = &mut manifest.witnesses {
-            Witness::collect(entry, witnesses);
-        }
-    };
-    let Some(first) = next_txn(&mut reader, after, until, &mut note)? else { return Ok(None) };
-    let name = LogFile::new(first.zxid).name + Compression::Gz.suffix() + recipients.suffix();
-    let mut packer = Packer::new(begin(&name)?, recipients)?;
-    let (mut last, mut record) = (first, Vec::new());
-    put_header(&mut record);
-    loop {
-        put_record(&mut record, reader.body());
-        packer.write_all(&record)?;
-        record.clear();
-        if packer.unpacked_bytes() >= LOG_BYTES_MAX {
-            break;
-        }
-        match next_txn(&mut reader, last.zxid, until, &mut note) {
-            Ok(Some(next)) => last = next,
-            // If the connection was lost, the next request continues after the last whole txn.
-            Ok(None) | Err(LogError { fault: LogFault::Io(_), .. }) => break,
-            Err(error) => return Err(error.into()),
-        }
-    }
-    let (upload, mut packed) = packer.finish()?;
-    let unencrypted = packed.unencrypted.take();
-    manifest.last_txn = fingerprint.map(|(header, digest)| txn_fingerprint(&header, digest));
-    let time = Timestamp::from_millisecond(last.time_ms).unwrap_or_default();
-    let part = packed.into_part(name, Some(after), (first.zxid, last.zxid), time);
-    Ok(Some(PackedLog { part, upload, unencrypted }))
-}
-
-/// Goes to the txn that follows `previous`, and shows it to `note`. Returns `None` at the end of the log, or after `until`.
-fn next_txn(
-    reader: &mut LogReader<impl Read>,
-    previous: Zxid,
-    until: Option<Zxid>,
-    note: &mut impl FnMut(&LogEntry<'_>),
-) -> Result<Option<TxnHeader>, LogError> {
-    if reader.advance()? != LogStep::Record {
-        return Ok(None);
-    }
-    let entry = LogEntry::decode(reader.body()).map_err(|error| reader.fault(LogFault::Record(error)))?;
-    let header = entry.header;
-    if until.is_some_and(|until| header.zxid > until) {
-        return Ok(None);
-    }
-    if !follows(previous, header.zxid) {
-        return Err(reader.fault(LogFault::Gap { previous, found: header.zxid }));
-    }
-    note(&entry);
-    Ok(Some(header))
 }
 
 /// Copies what is read.

@@ -119,7 +119,7 @@ impl AwsSettings {
     pub(super) fn builder(&self) -> io::Result<AmazonS3Builder> {
         self.check()?;
         let endpoint = ENDPOINTS.iter().find_map(|name| self.get(name));
-        // Files are removed one by one anyway, and some providers have no bulk delete.
+        // Some providers have no bulk delete.
         let mut builder = AmazonS3Builder::new().with_disable_bulk_delete(true);
         if endpoint.is_none_or(|url| url.contains(".amazonaws.com")) {
             builder = builder.with_checksum_algorithm(Checksum::SHA256);

@@ -4,6 +4,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -15,11 +16,12 @@ use object_store::client::{
     DnsFuture, DnsResolver, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
     HttpResponseBody, HttpService, ReqwestConnector,
 };
-use object_store::{Certificate, ClientOptions, RetryConfig};
+use object_store::{BackoffConfig, Certificate, ClientOptions, RetryConfig};
 use tokio::time::{Sleep, sleep, timeout};
 
 use super::invalid;
 use crate::sockets::resolve::{CachingResolver, locate};
+use crate::terminal::interrupt::is_stopping;
 
 /// The environment variable for the timeout.
 const TIMEOUT_VARIABLE: &str = "ZKD_BACKUP_STORAGE_TIMEOUT";
@@ -29,6 +31,10 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 const UPLOAD_BYTES_PER_TIMEOUT: f64 = (2 << 20) as f64;
 /// A failed request is repeated for this multiple of the timeout.
 const RETRY_TIMEOUTS: u32 = 3;
+/// The longest pause between two attempts.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// How many connections may fail before the first response. The address is then more likely wrong than the service down.
+const FIRST_CONNECTS_MAX: u32 = 10;
 
 /// Makes the clients for a bucket and for the services that provide its credentials.
 #[derive(Debug)]
@@ -56,7 +62,12 @@ impl StorageConnector {
     }
 
     pub(super) fn retry_config(&self) -> RetryConfig {
-        RetryConfig { retry_timeout: self.timeout * RETRY_TIMEOUTS, ..RetryConfig::default() }
+        RetryConfig {
+            retry_timeout: self.timeout * RETRY_TIMEOUTS,
+            // Only the time counts. The library's ten attempts are used up within seconds.
+            max_retries: u32::MAX as usize,
+            backoff: BackoffConfig { max_backoff: PAUSE_MAX, ..BackoffConfig::default() },
+        }
     }
 }
 
@@ -65,7 +76,12 @@ impl HttpConnector for StorageConnector {
         let options = options.clone().with_timeout_disabled().with_dns_resolver(Arc::new(CachingResolver));
         let options = self.certificates.iter().cloned().fold(options, ClientOptions::with_root_certificate);
         let client = ReqwestConnector::default().connect(&options)?;
-        Ok(HttpClient::new(StorageClient { client, timeout: self.timeout }))
+        Ok(HttpClient::new(StorageClient {
+            client,
+            timeout: self.timeout,
+            has_responded: AtomicBool::new(false),
+            failed_connects: AtomicU32::new(0),
+        }))
     }
 }
 
@@ -85,6 +101,17 @@ impl DnsResolver for CachingResolver {
 struct StorageClient {
     client: HttpClient,
     timeout: Duration,
+    has_responded: AtomicBool,
+    failed_connects: AtomicU32,
+}
+
+impl StorageClient {
+    /// Keeps the library from trying again if the service has never been reached, or if the command is to stop.
+    fn limit_attempts(&self, error: HttpError) -> HttpError {
+        let is_unreachable = !self.has_responded.load(Ordering::Relaxed)
+            && self.failed_connects.fetch_add(1, Ordering::Relaxed) >= FIRST_CONNECTS_MAX;
+        if is_unreachable || is_stopping() { HttpError::new(HttpErrorKind::Unknown, error) } else { error }
+    }
 }
 
 impl HttpService for StorageClient {
@@ -97,9 +124,12 @@ impl HttpService for StorageClient {
     {
         let limit = self.timeout.mul_f64(1.0 + request.body().content_length() as f64 / UPLOAD_BYTES_PER_TIMEOUT);
         Box::pin(async move {
-            let response = timeout(limit, self.client.execute(request)).await.map_err(|_| timed_out(limit))??;
+            let response = timeout(limit, self.client.execute(request)).await.map_err(|_| timed_out(limit))?;
+            let response = response.map_err(|error| self.limit_attempts(error))?;
+            self.has_responded.store(true, Ordering::Relaxed);
             // The library would repeat the request, as after any other status from 500.
-            if response.status() == StatusCode::NOT_IMPLEMENTED {
+            if response.status() == StatusCode::NOT_IMPLEMENTED || response.status().is_server_error() && is_stopping()
+            {
                 return Err(HttpError::new(HttpErrorKind::Unknown, io::Error::other(response.status().to_string())));
             }
             Ok(response.map(|body| HttpResponseBody::new(TimedBody { body, timeout: self.timeout, waiting: None })))

@@ -14,14 +14,14 @@ use std::fmt;
 use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
-use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
+use object_store::{Error, ListResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
 use tokio::runtime::Runtime;
 
 use self::aws::AwsSettings;
@@ -33,6 +33,8 @@ pub(super) use self::multipart::ObjectUpload;
 const SCHEMES: [&str; 3] = ["s3", "gs", "az"];
 /// How often a conditional write is sent. The library does not repeat one that may have arrived.
 const WRITE_ATTEMPTS: u32 = 3;
+/// How often a listing is requested. The library does not repeat one whose response was cut.
+const LIST_ATTEMPTS: u32 = 3;
 /// How many names are tried for a new file.
 const NAMES_MAX: usize = 100;
 
@@ -167,6 +169,21 @@ impl Bucket {
         Ok(Some((bytes, version)))
     }
 
+    /// The files and folders directly below a path.
+    pub(super) fn list(&self, path: &Path) -> io::Result<ListResult> {
+        let began = Instant::now();
+        let mut attempts = 1;
+        loop {
+            match self.runtime.block_on(self.store.list_with_delimiter(Some(path))) {
+                Ok(list) => return Ok(list),
+                Err(Error::Generic { .. }) if attempts < LIST_ATTEMPTS && began.elapsed() < self.retry_timeout => {
+                    attempts += 1;
+                }
+                Err(error) => return Err(self.explain(&error)),
+            }
+        }
+    }
+
     /// The length of an object. Returns `None` if there is none.
     pub(super) fn size(&self, path: &Path) -> io::Result<Option<u64>> {
         match self.runtime.block_on(self.store.head(path)) {
@@ -245,7 +262,7 @@ fn names(name: &str) -> impl Iterator<Item = String> {
 
 fn no_free_name() -> io::Error {
     io::Error::other(format!(
-        "{NAMES_MAX} earlier attempts have left files with this zxid; they are removed after an hour"
+        "{NAMES_MAX} earlier attempts have left files with this zxid; delete those that manifest.json does not name"
     ))
 }
 
