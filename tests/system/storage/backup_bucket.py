@@ -6,12 +6,15 @@ A real S3 server runs behind a proxy that injects the faults. `--only` runs one 
 
 * basics: snapshots, log, a second run that continues, a changed object, and retention without bulk delete.
 * damage: missing and truncated objects, which end a backup; a store that fails or lists late, which does not.
+* archive: old backups that the store no longer sends.
+* housekeeping: deletions that hang while a continuous backup goes on.
+* patience: an outage of many 503, and an address at which nothing listens.
 * downloads: connections that break or fall silent far more often than the library retries.
 * manifests: writes that were stored but reported as failed, and a second writer.
 * providers: Object Lock, which needs checksums, with a snapshot in several pieces; no conditional writes.
 * credentials: profiles, the role of a pod, the role of an instance, and what is refused.
 
-Takes about 15 seconds. Nothing is sent outside of this machine: the proxy also plays the services that give credentials.
+Takes about a minute. Nothing is sent outside of this machine: the proxy also plays the services that give credentials.
 """
 import contextlib
 import hashlib
@@ -28,6 +31,7 @@ from pathlib import Path
 from admin.admin_server import admin_settings
 from storage.backup import admin, fill
 from support.client import Client
+from support.ports import reserve_port
 from support.program import argument_parser, run_parts
 from support.s3 import BUCKET, KEYS, Exchange, S3Proxy, S3Server
 from support.servers import Zkd
@@ -120,14 +124,14 @@ def damage(zkd: str, s3: S3Server) -> str:
         newest, oldest = (backup["name"] for backup in it.backups())
 
         def refuses_listing(x: Exchange) -> None:
-            if "list-type" in x.path and oldest in x.path and sum(x.path in request for request in it.proxy.requests) > 1:
-                return x.refuse(403, "AccessDenied", "an outage that begins just before retention")
+            if "list-type" in x.path and oldest in x.path:
+                return x.refuse(403, "AccessDenied", "not this folder")
             x.relay()
 
         it.proxy.requests.clear()
         it.proxy.rule = refuses_listing
         said = it.back_up(*incremental, exit_code=1)
-        assert "no old backup was removed" in said and "damaged" not in said and len(it.backups()) == 2, said
+        assert "the retention has failed" in said and "damaged" not in said and len(it.backups()) == 2, said
 
         def lists_late(x: Exchange) -> None:
             status, headers, body = x.forward()
@@ -174,6 +178,100 @@ def moved_while_running(it: Setup) -> None:
         said = follower.communicate()[1]
     assert "the current backup is gone" in said, said
     it.check()
+
+
+def archive(zkd: str, s3: S3Server) -> str:
+    with setup(zkd, s3, "archive") as it:
+        archived: list[str] = []
+
+        def rule(x: Exchange) -> None:
+            if x.command == "GET" and any("/%s/" % name in x.path for name in archived):
+                return x.refuse(403, "InvalidObjectState", "The operation is not valid for the object's storage class")
+            x.relay()
+
+        it.proxy.rule = rule
+        for name in ("/a", "/b", "/c"):
+            it.create(name)
+            it.back_up()
+        archived.append(it.backups()[-1]["name"])
+        it.create("/d")
+        assert archived[0] in it.back_up("--keep", "2")
+        assert len(it.backups()) == 2 and Path(it.files, archived[0], "manifest.json").exists()
+        assert archived[0] in it.run("export", it.location, "/d").stderr
+        assert archived[0] in it.run("backup", "verify", it.location, exit_code=1).stderr
+
+        # The job has paused for so long that its newest backup is archived, too.
+        archived.extend(backup["name"] for backup in it.backups())
+        it.run("backup", "list", it.location, exit_code=1)
+        it.create("/e")
+        it.back_up("--snapshot-every", "1h")
+        it.run("export", it.location, "/e")
+        archived.clear()
+        it.check()
+    return "an archived backup is named, stays, and stops neither new backups nor their restore"
+
+
+def housekeeping(zkd: str, s3: S3Server) -> str:
+    with setup(zkd, s3, "housekeeping") as it:
+        for name in ("/a", "/b"):
+            it.create(name)
+            it.back_up()
+        is_deleting, may_delete = threading.Event(), threading.Event()
+
+        def rule(x: Exchange) -> None:
+            if x.command == "DELETE":
+                is_deleting.set()
+                may_delete.wait()
+            x.relay()
+
+        it.proxy.rule = rule
+        it.variables["ZKD_BACKUP_STORAGE_TIMEOUT"] = "1h"
+        command = [it.zkd, "backup", *admin(it.server), it.location, "--continuous", "--log-every", "50ms", "--keep", "1"]
+        with subprocess.Popen(command, env=it.environment(), stderr=subprocess.DEVNULL) as follower:
+            try:
+                wait_until(is_deleting.is_set, "the retention has not begun")
+                it.create("/while-deleting")
+                wait_until(lambda: "while-deleting" in it.run("export", it.location).stdout, "the copy waits for a deletion")
+                may_delete.set()
+                wait_until(lambda: len(it.backups()) == 1, "the old backup is still there")
+            finally:
+                may_delete.set()
+                follower.terminate()
+        it.check()
+
+        oldest = it.backups()[0]["name"]
+        it.create("/c")
+        it.proxy.rule = lambda x: x.refuse(403, "AccessDenied", "not now") if x.command == "DELETE" and x.path.endswith(".gz") else x.relay()
+        assert "is stored, but old files remain" in it.back_up("--keep", "1", exit_code=1)
+        it.check()
+        it.proxy.rule = Exchange.relay
+        it.back_up("--keep", "1")
+        assert not list(Path(it.files, oldest).glob("*")), "the removal was not finished"
+    return "a continuous backup copies while it deletes, and a failed removal is finished later"
+
+
+def patience(zkd: str, s3: S3Server) -> str:
+    with setup(zkd, s3, "patience") as it:
+        it.back_up()
+        it.proxy.requests.clear()
+        # The library's own limit is ten.
+        it.proxy.rule = lambda x: x.refuse(503, "SlowDown", "busy") if len(it.proxy.requests) <= 12 else x.relay()
+        assert len(it.backups()) == 1
+
+        it.variables["ZKD_BACKUP_STORAGE_TIMEOUT"] = "1h"
+        it.proxy.requests.clear()
+        it.proxy.rule = lambda x: x.refuse(503, "SlowDown", "busy")
+        with subprocess.Popen([it.zkd, "backup", *admin(it.server), it.location], env=it.environment(), stderr=subprocess.DEVNULL) as run:
+            try:
+                wait_until(lambda: it.proxy.requests, "the run has not begun")
+                run.terminate()
+                wait_until(lambda: run.poll() is not None, "a signal does not end the attempts")
+            finally:
+                run.kill()
+
+        it.variables["AWS_ENDPOINT_URL_S3"] = "http://127.0.0.1:%d" % reserve_port()
+        assert "refused" in it.run("backup", "list", it.location, exit_code=1).stderr
+    return "a busy store is asked again until a signal, and a wrong address is given up"
 
 
 def downloads(zkd: str, s3: S3Server) -> str:
@@ -394,7 +492,7 @@ def credentials(zkd: str, s3: S3Server) -> str:
 
 def main() -> None:
     args = argument_parser(__doc__, with_parts=True).parse_args()
-    parts = {part.__name__: part for part in (basics, damage, downloads, manifests, providers, credentials)}
+    parts = {part.__name__: part for part in (basics, damage, archive, housekeeping, patience, downloads, manifests, providers, credentials)}
     with tempfile.TemporaryDirectory(prefix="zkd-backup-") as directory, S3Server(directory) as s3:
         run_parts(parts, args.only, os.path.abspath(args.zkd), s3)
 
