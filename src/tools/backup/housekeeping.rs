@@ -25,14 +25,15 @@ impl Housekeeping {
     /// The first failure. One in an old backup does not stop the work on the others.
     pub(super) fn run(&self, current: &str) -> anyhow::Result<()> {
         let catalog = self.location.catalog().context("no old backup was removed")?;
-        let mut outcome = Ok(());
+        let mut outcomes = Vec::new();
         for folder in &catalog.half_removed {
             let finished = self.location.finish_removal(folder, &|| self.check_stop());
-            outcome = outcome.and(finished.with_context(|| not_removed(folder)));
+            outcomes.push(finished.with_context(|| not_removed(folder)));
         }
         let mut backups = catalog.backups;
-        outcome = outcome.and(self.apply_retention(&mut backups, current));
-        outcome.and(self.remove_replaced(&backups))
+        outcomes.push(self.apply_retention(&mut backups, current));
+        outcomes.push(self.remove_replaced(&backups));
+        first_failure(outcomes)
     }
 
     fn check_stop(&self) -> io::Result<()> {
@@ -40,12 +41,13 @@ impl Housekeeping {
     }
 
     fn remove_replaced(&self, backups: &[Backup]) -> anyhow::Result<()> {
-        let mut outcome = Ok(());
+        let mut outcomes = Vec::new();
         for backup in backups {
             self.check_stop()?;
-            outcome = outcome.and(self.location.remove_replaced(backup, &|| self.check_stop()));
+            let removed = self.location.remove_replaced(backup, &|| self.check_stop());
+            outcomes.push(removed.context("cannot remove the parts of the log that were merged"));
         }
-        outcome.context("cannot remove the parts of the log that were merged")
+        first_failure(outcomes)
     }
 
     /// Removes the current ensemble's backups that are no longer kept, also from `backups`. Damaged ones neither count nor go.
@@ -58,7 +60,7 @@ impl Housekeeping {
         if self.keep.outdated(&own, now).is_empty() {
             return Ok(());
         }
-        let mut outcome = Ok(());
+        let mut outcomes = Vec::new();
         let mut whole = Vec::new();
         for backup in own {
             self.check_stop()?;
@@ -66,7 +68,7 @@ impl Housekeeping {
                 Ok(None) => whole.push(backup),
                 Ok(Some(damage)) => tracing::warn!("{damage}; it is left as it is"),
                 Err(error) if backup.name() == current => return Err(error).context("no old backup was removed"),
-                Err(error) => outcome = outcome.and(Err(error).with_context(|| not_removed(backup.name()))),
+                Err(error) => outcomes.push(Err(error).with_context(|| not_removed(backup.name()))),
             }
         }
         ensure!(whole.iter().any(|backup| backup.name() == current), unsound());
@@ -75,10 +77,10 @@ impl Housekeeping {
             backups.retain(|backup| backup.name() != old.name());
             match self.location.remove(old, &|| self.check_stop()) {
                 Ok(()) => tracing::info!("removed the old backup {}", old.name()),
-                Err(error) => outcome = outcome.and(Err(error).with_context(|| not_removed(old.name()))),
+                Err(error) => outcomes.push(Err(error).with_context(|| not_removed(old.name()))),
             }
         }
-        outcome
+        first_failure(outcomes)
     }
 
     /// Works until the sender of `requests` is dropped.
@@ -102,6 +104,10 @@ impl Housekeeping {
     fn remove_all_replaced(&self) -> anyhow::Result<()> {
         self.remove_replaced(&self.location.catalog()?.backups)
     }
+}
+
+fn first_failure(outcomes: Vec<anyhow::Result<()>>) -> anyhow::Result<()> {
+    outcomes.into_iter().collect()
 }
 
 fn not_removed(backup: &str) -> String {

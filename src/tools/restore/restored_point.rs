@@ -46,7 +46,7 @@ impl RestoredPoint {
         let is_pinned = catalog.backup_for(&by_zxid).is_ok_and(|other| other.name() == backup.name());
         Ok(Self {
             zxid,
-            time_ms: time_ms.or(Some(backup.first_time().as_millisecond())),
+            time_ms: Some(time_ms.unwrap_or_else(|| backup.first_time().as_millisecond())),
             backup: Some(backup),
             absolute: if is_pinned { by_zxid } else { asked },
         })
