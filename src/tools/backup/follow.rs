@@ -198,7 +198,7 @@ struct Follower<'a> {
     snapshot_every: Duration,
     log_every: Duration,
     housekeeper: Housekeeper,
-    /// It does at the start, and after each snapshot.
+    /// Housekeeping is due at the start, and after each snapshot.
     needs_housekeeping: bool,
     has_log: bool,
     /// When the last snapshot was taken. It is not stored if nothing had changed.

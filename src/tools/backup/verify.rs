@@ -93,8 +93,12 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     for folder in &unreadable {
         print_error_line(format!("zkd: {folder}"));
     }
-    let name = args.name.as_deref().unwrap_or("that was there at the start");
-    ensure!(!verified.is_empty() || !unreadable.is_empty(), "{address} has no backup {name}");
+    if verified.is_empty() && unreadable.is_empty() {
+        match &args.name {
+            Some(name) => bail!("{address} has no backup {name}"),
+            None => bail!("the backups in {address} were removed while they were read; run this command again"),
+        }
+    }
     let age = Duration::try_from(now.duration_since(latest.complete_until())).unwrap_or_default();
     ensure!(
         args.max_age.is_none_or(|max_age| age <= max_age),

@@ -41,9 +41,14 @@ impl RestoredPoint {
             let absolute = if time_ms.is_some() { by_zxid } else { asked };
             return Ok(Self { zxid, time_ms, backup: None, absolute });
         };
-        let backup = catalog.backup_for(&asked)?;
+        let found_by_zxid = catalog.backup_for(&by_zxid).ok();
+        let backup = match &found_by_zxid {
+            // Searching for the deletion again would download the whole log.
+            Some(backup) if matches!(asked, PointInTime::BeforeDelete(_)) => backup.clone(),
+            _ => catalog.backup_for(&asked)?,
+        };
         // Two histories can have the same zxid, and the backup that begins with it may be damaged.
-        let is_pinned = catalog.backup_for(&by_zxid).is_ok_and(|other| other.name() == backup.name());
+        let is_pinned = found_by_zxid.is_some_and(|other| other.name() == backup.name());
         Ok(Self {
             zxid,
             time_ms: Some(time_ms.unwrap_or_else(|| backup.first_time().as_millisecond())),

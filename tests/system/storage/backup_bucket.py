@@ -8,7 +8,7 @@ A real S3 server runs behind a proxy that injects the faults. `--only` runs one 
 * damage: missing and truncated objects, which end a backup; a store that fails or lists late, which does not.
 * archive: old backups that the store no longer sends.
 * housekeeping: deletions that hang while a continuous backup goes on.
-* patience: an outage of many 503, and an address at which nothing listens.
+* patience: many 503, a cut listing, failing connections, and an address at which nothing listens.
 * downloads: connections that break or fall silent far more often than the library retries.
 * manifests: writes that were stored but reported as failed, and a second writer.
 * providers: Object Lock, which needs checksums, with a snapshot in several pieces; no conditional writes.
@@ -247,7 +247,24 @@ def housekeeping(zkd: str, s3: S3Server) -> str:
         it.proxy.rule = Exchange.relay
         it.back_up("--keep", "1")
         assert not list(Path(it.files, oldest).glob("*")), "the removal was not finished"
+        removed_while_verified(it)
     return "a continuous backup copies while it deletes, and a failed removal is finished later"
+
+
+def removed_while_verified(it: Setup) -> None:
+    it.create("/d")
+    it.back_up()
+    oldest = it.backups()[-1]["name"]
+
+    def rule(x: Exchange) -> None:
+        if "/%s/snapshot." % oldest in x.path:
+            it.proxy.rule = Exchange.relay
+            it.back_up("--snapshot-every", "1h", "--keep", "1")
+        x.relay()
+
+    it.proxy.rule = rule
+    said = it.run("backup", "verify", it.location).stdout
+    assert oldest not in said and len(it.backups()) == 1, said
 
 
 def patience(zkd: str, s3: S3Server) -> str:
@@ -256,6 +273,19 @@ def patience(zkd: str, s3: S3Server) -> str:
         it.proxy.requests.clear()
         # The library's own limit is ten.
         it.proxy.rule = lambda x: x.refuse(503, "SlowDown", "busy") if len(it.proxy.requests) <= 12 else x.relay()
+        assert len(it.backups()) == 1
+
+        def restarts(x: Exchange) -> None:
+            """The first listing is cut. After the second, more connections fail than a wrong address is allowed."""
+            if len(it.proxy.requests) == 1:
+                x.respond(*x.forward(), cut_after=10)
+            elif 3 <= len(it.proxy.requests) <= 14:
+                x.close_connection = True
+            else:
+                x.relay()
+
+        it.proxy.requests.clear()
+        it.proxy.rule = restarts
         assert len(it.backups()) == 1
 
         it.variables["ZKD_BACKUP_STORAGE_TIMEOUT"] = "1h"

@@ -9,7 +9,7 @@ each of its requests and each way to fail: 404, 403, 503, a reply that is cut, a
 * a run that reports success has stored all transactions;
 * a restore under the same faults either fails, or gives the newest data.
 
-Takes about a minute.
+Takes about three minutes.
 """
 import itertools
 import json

@@ -85,37 +85,31 @@ impl Catalog {
             Err(error) if is_bucket(location.address()) && error.kind() == ErrorKind::Other => return Err(error),
             Err(_) => None,
         };
+        let is_listed = |wanted: &str| files.iter().flatten().any(|name| name == wanted);
+        let is_missing = matches!(fault, ManifestFault::Missing);
+        if is_missing && is_listed(MANIFEST) {
+            // A writer has finished the backup in the meantime, or the store is wrong.
+            match location.backup(&name) {
+                Ok(backup) => {
+                    self.backups.push(backup);
+                    return Ok(());
+                }
+                Err(second_fault) => fault = second_fault,
+            }
+        } else if is_missing && is_listed(REMOVAL_MARKER) {
+            self.half_removed.push(name);
+            return Ok(());
+        }
         if let Some(files) = &mut files {
-            let is_listed = |wanted: &str| files.iter().any(|name| name == wanted);
-            // A writer may have finished the backup in the meantime.
-            if matches!(fault, ManifestFault::Missing) && is_listed(MANIFEST) {
-                fault = match location.backup(&name) {
-                    Ok(backup) => {
-                        self.backups.push(backup);
-                        return Ok(());
-                    }
-                    Err(fault) => fault,
-                };
-            }
-            if matches!(fault, ManifestFault::Missing) && is_listed(REMOVAL_MARKER) && !is_listed(MANIFEST) {
-                self.half_removed.push(name);
-                return Ok(());
-            }
             files.retain(|name| name.starts_with("snapshot.") || name.starts_with("log."));
-            // The snapshot is still being written, or the backup was removed.
-            if matches!(fault, ManifestFault::Missing) && files.is_empty() {
-                return Ok(());
-            }
+        }
+        // The snapshot is still being written, or the backup was removed.
+        if matches!(fault, ManifestFault::Missing) && files.as_ref().is_some_and(Vec::is_empty) {
+            return Ok(());
         }
         let address = location.address_of(&name);
         self.unreadable.push(UnreadableFolder { name, address, fault, files });
         Ok(())
-    }
-
-    /// The place that was read.
-    #[must_use]
-    pub const fn location(&self) -> &Location {
-        &self.location
     }
 
     /// Names each unreadable folder on standard error.

@@ -127,9 +127,10 @@ impl HttpService for StorageClient {
             let response = timeout(limit, self.client.execute(request)).await.map_err(|_| timed_out(limit))?;
             let response = response.map_err(|error| self.limit_attempts(error))?;
             self.has_responded.store(true, Ordering::Relaxed);
-            // The library would repeat the request, as after any other status from 500.
-            if response.status() == StatusCode::NOT_IMPLEMENTED || response.status().is_server_error() && is_stopping()
-            {
+            // The library would repeat the request after any status from 500.
+            let is_hopeless = response.status() == StatusCode::NOT_IMPLEMENTED;
+            let is_abandoned = response.status().is_server_error() && is_stopping();
+            if is_hopeless || is_abandoned {
                 return Err(HttpError::new(HttpErrorKind::Unknown, io::Error::other(response.status().to_string())));
             }
             Ok(response.map(|body| HttpResponseBody::new(TimedBody { body, timeout: self.timeout, waiting: None })))
