@@ -1,7 +1,9 @@
 //! The election port: one connection to each other server, driven by the same `ElectionLink` as `net::election`.
 
 use zkd_core::replication::peer::Input;
-use zkd_core::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Notification, PeerFeatures, Proof};
+use zkd_core::replication::zab::{
+    ELECTION_HEARTBEAT, ElectionLink, Ensemble, LinkStep, Notification, PeerFeatures, Proof,
+};
 use zkd_core::time::Millis;
 use zkd_core::wire::ids::Sid;
 
@@ -107,6 +109,13 @@ impl World {
         }
         self.election_peer(node, from).link.heard(Some(&notification));
         self.give(node, Input::Notified(from, notification, Proof::Unchecked));
+    }
+
+    /// Here an ID has the same address in every configuration, so a server recognises the address of each ID that it lists.
+    pub(crate) fn knows_address(&mut self, node: usize, other: Sid) -> bool {
+        let Some(membership) = &self.process(node).membership else { return false };
+        let mut listed = membership.addressed().flat_map(Ensemble::servers).chain(membership.reported());
+        listed.any(|(sid, _)| sid == other)
     }
 
     pub(crate) fn election_lost(&mut self, conn: ConnId, end: usize) {

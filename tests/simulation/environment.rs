@@ -88,6 +88,9 @@ impl Environment for World {
         if self.is_traced() {
             self.trace_output(node, output);
         }
+        if let Output::MembershipChanged(members) = output {
+            self.process(node).membership = Some(Membership::clone(members));
+        }
         if self.is_foreign(node) {
             return self.check_foreign_output(node, output);
         }

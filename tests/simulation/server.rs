@@ -96,6 +96,8 @@ pub(crate) struct Process {
     pub(crate) back_pressure: BackPressure,
     pub(crate) client_port: ClientPort,
     pub(crate) election: BTreeMap<Sid, ElectionPeer>,
+    /// The members whose addresses the ports know.
+    pub(crate) membership: Option<Membership>,
     pub(crate) drain: Option<DrainSteps>,
     pub(crate) purge: PurgeSteps,
     /// The last zxid of a received database that is not on disk yet.
@@ -231,6 +233,7 @@ impl World {
         let committed = recovered_state.committed;
         let repair = RepairState { is_enabled: true, history, damage, committed, is_tree_suspect: false };
         let config = rules(&self.plan, &self.servers[node], &auth, seed);
+        let membership = config.ensemble.as_ref().map(|ensemble| ensemble.membership.clone());
         let program = if self.is_apache(node) {
             ServerProgram::Apache(Box::new(ApacheMember::new(config, recovered_state, now)))
         } else {
@@ -250,6 +253,7 @@ impl World {
             back_pressure: BackPressure::default(),
             client_port,
             election: BTreeMap::new(),
+            membership,
             drain: None,
             purge: PurgeSteps::default(),
             installing: None,
@@ -287,6 +291,12 @@ impl World {
             let Some(input) = self.process(node).inbox.pop_front() else { break };
             if tracing {
                 self.trace_input(node, &input);
+            }
+            // The election port says this with the notification. As an input of its own, it would change what every seed draws.
+            if let Input::Notified(from, ..) = input
+                && self.knows_address(node, from)
+            {
+                self.process(node).program.machine().handle(now, Input::ElectionAtConfiguredAddress(from));
             }
             self.process(node).program.machine().handle(now, input);
         }
