@@ -4,7 +4,7 @@
 
 mod framing;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -67,6 +67,8 @@ struct ElectionShared {
     config: ElectionPortConfig,
     /// Where this server listens.
     listen_addresses: watch::Sender<Vec<String>>,
+    /// Those of them that this host did not have in `bind_tries` attempts.
+    foreign_addresses: watch::Sender<BTreeSet<String>>,
     addresses: Arc<EnsembleAddresses>,
     inputs: Arc<dyn PeerInputSink>,
     runtime: Handle,
@@ -124,8 +126,15 @@ impl ElectionPort {
         let listen_at = addresses.listen_elections();
         let count = listen_at.len();
         let (listen_addresses, wanted) = watch::channel(listen_at);
-        let (runtime, servers) = (Handle::current(), Mutex::default());
-        let shared = Arc::new(ElectionShared { config, listen_addresses, addresses, inputs, runtime, servers });
+        let shared = Arc::new(ElectionShared {
+            config,
+            listen_addresses,
+            foreign_addresses: watch::Sender::default(),
+            addresses,
+            inputs,
+            runtime: Handle::current(),
+            servers: Mutex::default(),
+        });
         let (report, mut results) = mpsc::unbounded_channel();
         let listener = Arc::clone(&shared);
         let serve = move |address| accept(Arc::clone(&listener), address, report.clone());
@@ -140,16 +149,31 @@ impl ElectionPort {
         Err(failure)
     }
 
+    /// Ends when a reconfiguration has given this server's ID to another host. This one must stop then, or both would vote
+    /// under that ID. A port that is merely in use says nothing of the kind.
+    pub async fn until_replaced(&self) -> io::Error {
+        let mut foreign = self.shared.foreign_addresses.subscribe();
+        let is_replaced = |foreign: &BTreeSet<String>| {
+            !foreign.is_empty() && self.shared.listen_addresses.borrow().iter().all(|own| foreign.contains(own))
+        };
+        let _sender_lives_in_self = foreign.wait_for(is_replaced).await.map(drop);
+        let addresses = self.shared.listen_addresses.borrow().join(", ");
+        let reason = format!(
+            "this server's entry now has {addresses}, which is not on this host. If another host has replaced it, wipe this one. \
+             If other servers reach it at an address that it does not have, set quorumListenOnAllIPs=true"
+        );
+        io::Error::new(io::ErrorKind::AddrNotAvailable, reason)
+    }
+
     /// Applies a new membership: listens on this server's new addresses, connects to new members and disconnects removed ones.
     pub fn set_members(&self, membership: Membership) {
         let shared = &self.shared;
         let MemberChanges { joined, left } = shared.addresses.set_members(membership);
         let listen_at = shared.addresses.listen_elections();
-        shared.listen_addresses.send_if_modified(|before| {
-            let is_changed = *before != listen_at;
-            *before = listen_at;
-            is_changed
-        });
+        if *shared.listen_addresses.borrow() != listen_at {
+            shared.foreign_addresses.send_modify(BTreeSet::clear);
+            shared.listen_addresses.send_replace(listen_at);
+        }
         let mut servers = shared.servers.lock();
         for sid in left {
             let Some(server) = servers.get_mut(&sid) else { continue };
@@ -191,10 +215,13 @@ type BindReport = mpsc::UnboundedSender<io::Result<()>>;
 
 /// Listens on one address. Attempts never end: if the server runs with another of its addresses, this one may become available
 /// later.
-async fn bind(address: &str, tries: Option<u32>, report: &BindReport) -> TcpListener {
+async fn bind(shared: &ElectionShared, address: &str, report: &BindReport) -> TcpListener {
     for tried in 1.. {
         let error = match listen_for_servers(address).await {
-            Ok(listener) => return listener,
+            Ok(listener) => {
+                shared.foreign_addresses.send_if_modified(|foreign| foreign.remove(address));
+                return listener;
+            }
             Err(error) => error,
         };
         tracing::warn!(
@@ -204,7 +231,10 @@ async fn bind(address: &str, tries: Option<u32>, report: &BindReport) -> TcpList
             "cannot listen on the election port; trying again. Free the port, or correct the address in this server's server.N \
              entry"
         );
-        if tries.is_some_and(|tries| tried >= tries.max(1)) {
+        if shared.config.bind_tries.is_some_and(|tries| tried >= tries.max(1)) {
+            if error.kind() == io::ErrorKind::AddrNotAvailable {
+                shared.foreign_addresses.send_if_modified(|foreign| foreign.insert(address.to_owned()));
+            }
             let _port_is_open = report.send(Err(io::Error::new(error.kind(), format!("{address}: {error}"))));
             tokio::time::sleep(BIND_RETRY_LATER).await;
         } else {
@@ -215,7 +245,7 @@ async fn bind(address: &str, tries: Option<u32>, report: &BindReport) -> TcpList
 }
 
 async fn accept(shared: Arc<ElectionShared>, address: String, report: BindReport) {
-    let mut listener = bind(&address, shared.config.bind_tries, &report).await;
+    let mut listener = bind(&shared, &address, &report).await;
     let _port_is_open = report.send(Ok(()));
     while let Ok(bound) = listener.local_addr() {
         tracing::info!(address, %bound, "listening for elections");

@@ -1,7 +1,8 @@
 //! `zkd member list`, `add`, `remove` and `replace`.
 
+use std::cell::OnceCell;
 use std::fs;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
@@ -10,8 +11,8 @@ use zkd::wire::ids::Sid;
 
 use crate::backup::{Continuous, text};
 use crate::support::{
-    ADMIN_SERVER, Authority, EPHEMERAL, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, ask_admin, eventually,
-    zkd,
+    ADMIN_SERVER, Authority, Client, EPHEMERAL, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, ask_admin,
+    eventually, zkd,
 };
 
 const RECONFIG: &str = "reconfigEnabled=true\n";
@@ -290,4 +291,42 @@ fn a_continuous_backup_follows_the_ensemble_to_a_new_member() {
     new.connect().create("/after-the-move", "").expect("created");
     let log = || String::from_utf8(zkd(&["log", text(&location)]).stdout).expect("text");
     eventually("the write is in the backup", || log().contains("/after-the-move").then_some(()));
+}
+
+/// A single voter whose entry is changed by Apache's `reconfig`, which makes none of the checks of `zkd member`. Being alone, it
+/// has no peer that would call the new address.
+fn voter_with_new_election_address(address: impl Fn(&Server) -> SocketAddr) -> Server {
+    let mut server = Server::new("");
+    let lines = "initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nskipACL=yes\nelectionPortBindRetry=1\n";
+    server.configure(&format!("{RECONFIG}{lines}{}", server.member_line(Sid(1))));
+    fs::write(server.data_dir().join("myid"), "1").expect("written");
+    server.start();
+    let (at, new) = (server.client_address().to_string(), address(&server));
+    let entry = format!("server.1={}:2888:{};{at}", new.ip(), new.port());
+    // The response may be lost, because the leader steps down.
+    zkd(&["cli", "-server", &at, "reconfig", "-add", &entry]);
+    server
+}
+
+#[test]
+fn a_host_whose_id_has_moved_to_another_one_stops_instead_of_voting() {
+    let of_no_host = SocketAddr::from(([192, 0, 2, 1], 3888));
+    let mut server = voter_with_new_election_address(|_| of_no_host);
+    assert_eq!(server.wait_until_ended().code(), Some(14));
+    assert!(server.log().contains("If another host has replaced it, wipe this one"));
+}
+
+#[test]
+fn a_member_whose_new_election_port_is_in_use_serves_on() {
+    let taken = OnceCell::new();
+    let server = voter_with_new_election_address(|server| {
+        let host = *server.client_address().ip();
+        let listener = taken.get_or_init(|| TcpListener::bind((host, 0)).expect("a free port"));
+        listener.local_addr().expect("bound")
+    });
+    eventually("the port is found in use", || {
+        server.log().contains("cannot listen on the election port").then_some(())
+    });
+    let mut client = eventually("the server serves again", || Client::connect(server.client_address()).ok());
+    client.create("/written", "").expect("created");
 }

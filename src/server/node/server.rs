@@ -40,7 +40,9 @@ use crate::database::storage::Dir;
 use crate::disk::{OpenError, RealDisk};
 use crate::events::Event;
 use crate::metrics::Metrics;
-use crate::net::{ClientContext, ClientPort, ClientPortConfig, Clock, ListenError, check_port_free, listen};
+use crate::net::{
+    ClientContext, ClientPort, ClientPortConfig, Clock, ElectionPort, ListenError, check_port_free, listen,
+};
 use crate::replication::peer::{QuorumPeer, RecoveredState};
 use crate::server::admin::{BackupService, ConfigReloader, ServerView, announce, start_history, user_name};
 use crate::workers::FILE_WORK;
@@ -71,6 +73,8 @@ pub struct Server {
     /// Receives the reason when the next start would not find this server's files.
     displaced: oneshot::Receiver<String>,
     disk: Arc<RealDisk>,
+    /// `None` on a standalone server.
+    election_port: Option<ElectionPort>,
 }
 
 impl Server {
@@ -105,6 +109,7 @@ impl Server {
         let (event_loop, inbox) = EventLoopHandle::new(&threads.event_loop);
         let (failure_sender, failures) = mpsc::channel(1);
         let ensemble_ports = EnsemblePorts::open(settings, &tls_keys, &data, &event_loop, &threads)?;
+        let election_port = ensemble_ports.as_ref().map(EnsemblePorts::election_port);
         let mut view = server_view(settings, started_at, &data, metrics, clock, &event_loop, tls_keys.all());
         view.info.admin_url = http_ports.admin_url();
         let displaced = watch_disks(&data.disk, &view.disks)?;
@@ -168,6 +173,7 @@ impl Server {
             failures,
             displaced,
             disk: data.disk,
+            election_port,
         })
     }
 
@@ -188,8 +194,12 @@ impl Server {
     /// # Errors
     /// [`ServerError::Failed`] if the server cannot continue, for example because a file cannot be written.
     /// [`ServerError::Displaced`] if its files are no longer where the next start would look for them.
+    /// [`ServerError::Election`] if a reconfiguration has given its ID to another host.
     pub async fn run(mut self, asked_to_stop: impl Future<Output = ()>) -> Result<(), ServerError> {
+        let election_port = self.election_port.take();
+        let replaced = async { Some(election_port.as_ref()?.until_replaced().await) };
         tokio::select! {
+            Some(error) = replaced => self.stop(None).await.and(Err(ServerError::Election(error))),
             failure = self.failures.recv() => {
                 let failure = failure.unwrap_or_else(|| "the event loop has exited".to_owned());
                 // That ends the log thread too.

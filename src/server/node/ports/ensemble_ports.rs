@@ -67,6 +67,10 @@ impl EnsemblePorts {
         Ok(Some(Self { election, quorum, me: ensemble.me }))
     }
 
+    pub(crate) fn election_port(&self) -> ElectionPort {
+        self.election.clone()
+    }
+
     /// Adds the client ports.
     pub(crate) fn with_client_port(
         self,
