@@ -63,7 +63,8 @@ impl SavedMembers {
             files.replace(&next, &self.config, &dynamic_file_text(&proposed.text(), true))?;
         }
         let committed = wanted.committed();
-        let has_changed = self.committed.version() != committed.version() || !self.committed.same_quorums(committed);
+        // Old files can have the same version with other addresses, because an edit of the hosts gets no new one.
+        let has_changed = self.committed.version() != committed.version() || !self.committed.same_entries(committed);
         // Members without a version are those that an operator has written into the files.
         if has_changed && committed.version() != 0 {
             self.save_committed(committed, files)?;

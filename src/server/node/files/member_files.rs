@@ -167,6 +167,15 @@ mod tests {
     }
 
     #[test]
+    fn other_addresses_with_the_same_version_are_written() {
+        let mut files = Files::new("zoo.cfg", STATIC);
+        files.members(ensemble(5, TWO), None);
+        let moved = TWO.replace("=b:", "=moved:");
+        files.members(ensemble(5, &moved), None);
+        assert!(files.all()["zoo.cfg.dynamic.5"].contains("=moved:"));
+    }
+
+    #[test]
     fn a_new_proposal_replaces_a_failed_one() {
         let mut files = Files::new("zoo.cfg", STATIC);
         files.members(ensemble(0, TWO), Some(ensemble(5, TWO)));
