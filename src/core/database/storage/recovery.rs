@@ -315,8 +315,8 @@ pub fn recover(
         DatabaseOrigin::New => Replayed::nothing(Zxid::ZERO),
         DatabaseOrigin::Lost => Replayed::nothing(Zxid(-1)),
     };
-    // Without a txn that it may have acknowledged, a member must not vote. A standalone server has no other copy to wait for.
-    if let Some(error) = log.altered_tail.take().filter(|_| options.is_ensemble_member && !marker) {
+    // That txn may have been acknowledged, so only an operator may give it up.
+    if let Some(error) = log.altered_tail.take().filter(|_| !marker) {
         return Err(error.into());
     }
     let mut is_lost = has_lost_txns(disk, options, marker, log.last, &mut notes)?;

@@ -240,12 +240,30 @@ fn a_missing_newest_log_file_and_its_missing_end_are_noticed() {
     write_last_logged(&disk, Zxid(3), "/logs").expect("memory");
     assert_eq!(default_run(&disk).1.expect("whole").last_zxid, Zxid(3));
     disk.edit(Dir::Logs, &newest, |bytes| bytes[HEADER_LENGTH + 40] ^= 1).expect("there");
-    assert!(matches!(default_run(&disk).1, Err(RecoveryError::Missing(_))), "a crash does not damage what was flushed");
+    assert!(matches!(default_run(&disk).1, Err(RecoveryError::Log(_))), "a crash does not damage what was flushed");
     assert!(disk.get(Dir::Logs, &newest).is_some(), "nothing is cut then");
     disk.edit(Dir::Logs, &newest, |bytes| bytes.truncate(7)).expect("there");
     assert!(matches!(default_run(&disk).1, Err(RecoveryError::Missing(_))));
     disk.remove(Dir::Logs, &newest).expect("there");
     assert!(matches!(default_run(&disk).1, Err(RecoveryError::Missing(_))));
+}
+
+#[test]
+fn a_standalone_server_gives_up_a_complete_but_damaged_last_txn_only_when_told_to() {
+    let disk = MemoryDisk::new();
+    snapshot(&disk, 0);
+    let name = log(&disk, &[1, 2]);
+    disk.edit(Dir::Logs, &name, |bytes| {
+        let end_of_record = bytes.iter().rposition(|byte| *byte != 0).expect("a record");
+        bytes[end_of_record - 3] ^= 1;
+    })
+    .expect("there");
+    let before = format!("{disk:?}");
+    let error = default_run(&disk).1.expect_err("txn 2 may have been acknowledged");
+    assert!(matches!(error, RecoveryError::Log(LogError { fault: LogFault::Altered, .. })), "{error}");
+    assert_eq!(format!("{disk:?}"), before);
+    disk.put(Dir::DataRoot, "initialize", "");
+    assert_eq!(default_run(&disk).1.expect("as the operator wants").last_zxid, Zxid(1));
 }
 
 #[test]
