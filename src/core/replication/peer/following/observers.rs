@@ -35,11 +35,11 @@ pub(crate) struct Observers {
     heartbeats: VecDeque<PendingHeartbeat>,
     /// The sessions of which observers have heard since the last PING to the leader, with their timeouts.
     heard: BTreeMap<SessionId, SessionTimeout>,
-    /// Where each session's client last connected.
+    /// The observer at which each session's client last connected; `None` for this server.
     ///
     /// The leader attributes all these sessions to this server. So only this server can notice that a session has moved from
     /// one observer to another (CL-58).
-    locations: BTreeMap<SessionId, Location>,
+    locations: BTreeMap<SessionId, Option<LinkId>>,
 }
 
 #[derive(Debug)]
@@ -55,27 +55,6 @@ pub(super) struct Activation {
     pub(super) reconfig: Zxid,
     /// The server that leads from then on.
     pub(super) designated: i64,
-}
-
-/// Where a session's client is connected.
-#[derive(Debug)]
-struct Location {
-    /// The observer that has the client; `None` if this server has it.
-    observer: Option<LinkId>,
-    /// The cxid of the client's last request there.
-    cxid: Option<i32>,
-}
-
-impl Location {
-    const fn new(observer: Option<LinkId>) -> Self {
-        Self { observer, cxid: None }
-    }
-
-    /// Whether a new txn with this cxid could be taken for the response to a write there. Until the first request has come, the
-    /// connection's claim prevents that (rule C2 of docs/replication.md).
-    fn may_await(&self, cxid: i32) -> bool {
-        self.cxid.is_some_and(|last| last < cxid)
-    }
 }
 
 impl Observers {
@@ -181,7 +160,7 @@ impl Observers {
                 (LearnerStage::Serving, Packet::Revalidate { session, timeout }) => {
                     core.config.metrics.count(Counter::revalidate_count, 1);
                     // The client is there now. Requests that it has sent elsewhere come too late.
-                    self.locations.insert(session, Location::new(Some(link)));
+                    self.locations.insert(session, Some(link));
                     wanted.push((session, timeout));
                 }
                 (LearnerStage::Serving, packet) => self.request(core, now, link, packet),
@@ -298,16 +277,14 @@ impl Observers {
                 request
             }
             // A client may end its session at any server where it was.
-            op if op != OpCode::CLOSE_SESSION && self.has_moved(core, request.session, request.cxid, Some(link)) => {
-                // The observer waits for a txn, which only the leader can make.
-                let failing = LearnerRequest::failing(request.session, request.cxid);
-                if self.leader.logs_moved_writes() {
-                    LearnerRequest { op: OpCode::ERROR, ..failing }
-                } else if self.locations.get(&request.session).is_some_and(|new| new.may_await(request.cxid)) {
+            op if op != OpCode::CLOSE_SESSION && self.has_moved(core, request.session, Some(link)) => {
+                // The client may be there after all, if its other connection was an abandoned one that was read late. Then it
+                // has to reconnect, and of all errors only SessionMoved makes it do that.
+                if !self.leader.logs_moved_writes() {
                     return self.close(core, link, "it sent a late write of a client that now writes elsewhere");
-                } else {
-                    failing
                 }
+                // The observer waits for a txn, which only the leader can make.
+                LearnerRequest { op: OpCode::ERROR, ..LearnerRequest::failing(request.session, request.cxid) }
             }
             _ => request,
         };
@@ -316,22 +293,17 @@ impl Observers {
 
     /// Whether a session's client is at another server now. If its place is unknown, it is where its first write comes from.
     /// `from` is the observer that has sent a write, or `None` for this server's own client.
-    pub(super) fn has_moved(&mut self, core: &Core, session: SessionId, cxid: i32, from: Option<LinkId>) -> bool {
+    pub(super) fn has_moved(&mut self, core: &Core, session: SessionId, from: Option<LinkId>) -> bool {
         // The leader lets a session move as soon as its creation is proposed.
         if !self.locations.contains_key(&session) && !core.database.read().sessions().contains_key(&session) {
             return false;
         }
-        let location = self.locations.entry(session).or_insert_with(|| Location::new(from));
-        if location.observer != from {
-            return true;
-        }
-        location.cxid = Some(cxid);
-        false
+        *self.locations.entry(session).or_insert(from) != from
     }
 
     /// A session's client has connected to this server.
     pub(super) fn session_is_here(&mut self, session: SessionId) {
-        self.locations.insert(session, Location::new(None));
+        self.locations.insert(session, None);
     }
 
     /// A session has ended.

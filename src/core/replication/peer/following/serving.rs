@@ -201,7 +201,7 @@ impl Serving {
 
     fn has_moved_to_observer(&mut self, core: &Core, request: &WriteRequest) -> bool {
         let Some(observers) = &mut self.observers else { return false };
-        observers.has_moved(core, request.session, request.xid, None)
+        observers.has_moved(core, request.session, None)
     }
 
     /// Sends a sync for the held clients. Its response follows every txn that their earlier requests have caused, and confirms
