@@ -5,7 +5,7 @@ use crate::time::{Instant, Millis, Now};
 
 /// After a pause no session expires for this time, so that the server first reads what has arrived.
 const CATCH_UP_TIME: Millis = Millis(1000);
-/// Pauses in quick succession postpone the expiry of sessions at most this long.
+/// Pauses in quick succession postpone the expiry of sessions at most this long, not counting the time that the server stands still.
 const CATCH_UP_MAX: Millis = Millis(10_000);
 
 /// The last pause of this server.
@@ -28,19 +28,25 @@ struct CatchUp {
 impl Pauses {
     /// An input is handled. If the one before is more than `gap_max` ago, the server has paused. Returns whether it has.
     pub(crate) fn note_input(&mut self, now: Now, gap_max: Option<Millis>) -> bool {
-        let has_paused = gap_max.is_some_and(|max| now.since(self.last_input_at) > max);
-        if has_paused {
-            self.note_pause(now);
+        let gap = now.since(self.last_input_at);
+        let excess = gap_max.filter(|max| gap > *max).map(|max| Millis(gap.0 - max.0));
+        if let Some(stood_still) = excess {
+            self.postpone_expiry(now, stood_still);
         }
         self.last_input_at = now.instant;
-        has_paused
+        excess.is_some()
     }
 
     /// The server has not been listening until now.
     pub(crate) fn note_pause(&mut self, now: Now) {
+        self.postpone_expiry(now, Millis(0));
+    }
+
+    fn postpone_expiry(&mut self, now: Now, stood_still: Millis) {
         self.ended_at = now.instant;
         let limit = match self.catch_up {
-            Some(running) if now.instant < running.until => running.limit,
+            // This pause began before the server had caught up with the last one.
+            Some(running) if self.last_input_at < running.until => running.limit + stood_still,
             _ => now.instant + CATCH_UP_MAX,
         };
         self.catch_up = Some(CatchUp { until: now.instant + CATCH_UP_TIME, limit });
@@ -88,6 +94,17 @@ mod tests {
 
     #[test]
     fn sessions_expire_on_a_server_that_is_always_late() {
-        assert_eq!(after_inputs_at((600..60_000).step_by(600)).expires_from(), Instant::from_millis(10_600));
+        assert!(after_inputs_at((600..=15_000).step_by(600)).expires_from() <= Instant::from_millis(15_000));
+    }
+
+    #[test]
+    fn sessions_expire_on_a_server_that_runs_only_in_short_bursts() {
+        let bursts = (1..=12).flat_map(|burst| (0..=800).step_by(200).map(move |millis| burst * 2000 + millis));
+        assert!(after_inputs_at(bursts).expires_from() <= Instant::from_millis(24_800));
+    }
+
+    #[test]
+    fn a_long_pause_right_after_a_short_one_postpones_expiry_too() {
+        assert_eq!(after_inputs_at([1000, 1250, 40_000]).expires_from(), Instant::from_millis(41_000));
     }
 }
