@@ -66,7 +66,7 @@ struct ConnectionTable {
     /// Connections that may not have asked for a session yet, the oldest first, with the time they were accepted.
     newcomers: VecDeque<(Instant, ConnectionId)>,
     per_address: HashMap<(ClientPortKind, IpAddr), AddressUse>,
-    /// Connections above the limits, with the time they were accepted. They can only replace another: see
+    /// Connections above the limits, with the time they were accepted. They can only resume a session: see
     /// [`Connections::admit_surplus`].
     surplus: HashMap<ConnectionId, (Instant, ConnectionLimits)>,
     /// Only for the clients that have a certificate. It is not in `ClientConnection`, so that other clients do not pay for it.
@@ -167,8 +167,8 @@ impl Connections {
     }
 
     /// Admits a surplus connection whose connect request resumes a session. When a NAT forgets its connections, they stay open here.
-    /// So it replaces the session's old connection from its address, or else one that has missed its ping. The caller must not
-    /// hold the lock of any connection.
+    /// So it replaces the session's old connection from its address. Other connections from there that have missed their pings do
+    /// not count against it, but stay open: their clients may only have paused. The caller must not hold the lock of any connection.
     pub(super) fn admit_surplus(
         &self,
         new: &ClientConnection,
@@ -180,32 +180,39 @@ impl Connections {
         if session == SessionId::NONE || !database.auth().is_session_password(session, password.unwrap_or_default()) {
             return false;
         }
-        let overdue = |old: &ClientConnection| {
-            let state = old.lock();
-            let ping_due = state.heartbeat()?.heard_at() + state.timeout().duration() / 2;
-            if state.session() == session {
-                return Some(Millis::MAX);
-            }
-            let is_overdue = now >= ping_due && database.sessions().contains_key(&session);
-            is_overdue.then(|| now.since(ping_due))
-        };
         let from = (new.port_kind, new.address().ip());
         let is_neighbour = |old: &&Arc<ClientConnection>| (old.port_kind, old.address().ip()) == from;
         let neighbours: Vec<_> = self.table.lock().connections.iter().filter(is_neighbour).cloned().collect();
-        let mut replaceable: Vec<_> = neighbours.iter().filter_map(|old| Some((overdue(old)?, old))).collect();
-        replaceable.sort_unstable_by_key(|(overdue, _)| *overdue);
-        while !self.admit_if_room(new) {
-            let Some((_, old)) = replaceable.pop() else { return false };
-            tracing::debug!(client = %new.address(), old = %old.address(), %session, "a resumed session replaces a connection");
-            old.interrupt(ConnectionState::abort);
-            self.remove(old);
+        let mut uncounted = 0;
+        let mut replaces_own = false;
+        for old in neighbours {
+            let state = old.lock();
+            let Some(heartbeat) = state.heartbeat() else { continue };
+            let is_silent = now >= heartbeat.heard_at() + state.timeout().duration() / 2;
+            let is_own = state.session() == session;
+            drop(state);
+            if is_own {
+                tracing::debug!(client = %new.address(), old = %old.address(), %session, "a resumed session replaces a connection");
+                old.interrupt(ConnectionState::abort);
+                self.remove(&old);
+                replaces_own = true;
+            } else if is_silent && database.sessions().contains_key(&session) {
+                uncounted += 1;
+            }
         }
-        true
+        // The address may be above its limit already, and one connection for another changes nothing.
+        self.admit_if_room(new, if replaces_own { usize::MAX } else { uncounted })
     }
 
-    fn admit_if_room(&self, new: &ClientConnection) -> bool {
+    /// `uncounted` connections do not count towards the limits, which at most doubles those.
+    fn admit_if_room(&self, new: &ClientConnection, uncounted: usize) -> bool {
         let (mut table, from) = (self.table.lock(), (new.port_kind, new.address().ip()));
-        let has_room = table.surplus.get(&new.id).is_some_and(|(_, limits)| table.has_room(from, *limits));
+        let raise = |max: usize| max.saturating_add(uncounted.min(max));
+        let has_room = table.surplus.get(&new.id).is_some_and(|(_, limits)| {
+            let raised =
+                ConnectionLimits { per_address: limits.per_address.map(raise), total: limits.total.map(raise) };
+            table.has_room(from, raised)
+        });
         if let Some(used) = table.per_address.get_mut(&from).filter(|_| has_room) {
             (used.regular, used.surplus) = (used.regular + 1, used.surplus - 1);
             table.surplus.remove(&new.id);

@@ -28,7 +28,7 @@ fn a_resumed_session_replaces_its_own_connection_and_a_stranger_gains_nothing() 
 }
 
 #[test]
-fn a_resumed_session_replaces_a_silent_connection_and_none_that_pings() {
+fn a_silent_connection_does_not_keep_a_session_from_resuming_and_stays_open() {
     let server = Server::standalone("maxClientCnxns=2\nmaxSessionTimeout=8000\n");
     let connect = || eventually("there is a seat", || Client::connect(server.client_address()).ok());
     let Client { session, password, .. } = connect();
@@ -39,5 +39,7 @@ fn a_resumed_session_replaces_a_silent_connection_and_none_that_pings() {
         active.get("/").expect("the connection stays");
         resume().ok()
     });
-    assert!(silent.get("/").is_err() && active.get("/").is_ok());
+    silent.get("/").expect("its client has only paused");
+    active.get("/").expect("the connection stays");
+    assert!(Client::connect(server.client_address()).is_err());
 }
