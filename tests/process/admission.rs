@@ -71,6 +71,7 @@ impl Caller {
 
 /// Members 1 and 2 run. The entry of member 3 names a host that is down, unless that is the caller.
 struct Trial {
+    authority: Authority,
     members: Vec<Server>,
     caller: Server,
     caller_id: i64,
@@ -107,7 +108,7 @@ impl Trial {
             launch(server, id, &format!("{lines}client.portUnification=true\n{}", server.stores("ssl")));
         }
         members.iter_mut().for_each(Server::wait_until_serving);
-        Self { members, caller, caller_id, callers_entries }
+        Self { authority, members, caller, caller_id, callers_entries }
     }
 
     fn refusals(&self) -> usize {
@@ -194,6 +195,18 @@ fn each_kind_of_caller_can_do_what_the_manual_says() {
             }
         });
     }
+}
+
+#[test]
+fn an_application_on_a_members_host_is_no_operator() {
+    if !has_own_hosts() {
+        return;
+    }
+    let trial = Trial::start(Caller::Member);
+    assert!(trial.is_operator());
+    let only_for_clients = trial.authority.issue(&trial.caller.host_name(), &[ExtendedKeyUsagePurpose::ClientAuth]);
+    trial.caller.install("server.pem", &only_for_clients);
+    assert!(!trial.is_operator());
 }
 
 #[test]

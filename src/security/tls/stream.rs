@@ -231,6 +231,11 @@ impl Stream {
         self.certificate().is_some_and(|certificate| certificate_names::is_for_host(certificate, host))
     }
 
+    /// Whether the other side could present its certificate as a server too.
+    pub(crate) fn has_server_certificate(&self) -> bool {
+        self.certificate().is_some_and(|certificate| certificate_names::allows_server_auth(certificate))
+    }
+
     /// The hosts that the other side's certificate is for, for a message.
     pub(crate) fn certified_hosts(&self) -> Option<String> {
         self.certificate().map(|certificate| certificate_names::hosts(certificate))

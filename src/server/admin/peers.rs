@@ -56,6 +56,11 @@ impl Peers {
         if !view.certificates.iter().any(|tls| tls.trusts_as_server(stream)) {
             return false;
         }
+        // An application on a member's host has that host's name in its certificate too.
+        let members_call_as_clients = self.tls.quorum_settings.client_key_store.location.is_some();
+        if !stream.has_server_certificate() && !members_call_as_clients {
+            return false;
+        }
         let role_status = view.role_status.read();
         let servers = role_status.membership.iter().flat_map(|membership| membership.committed().servers());
         self.tls.quorum && servers.flat_map(|(_, server)| &server.addresses).any(|at| stream.is_for_host(&at.host))

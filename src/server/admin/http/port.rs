@@ -56,6 +56,8 @@ pub(super) struct Caller {
     pub(super) is_member: bool,
     /// Whether the caller is on this machine.
     pub(super) is_local: bool,
+    /// Whether a proxy has passed the request on, for a client whose address this server does not take from it.
+    pub(super) hides_client: bool,
     /// The x509 id of the caller's certificate, if it is trusted.
     pub(super) certificate_id: Option<String>,
     /// When that certificate became valid, seconds since 1970.
@@ -70,13 +72,31 @@ impl Caller {
     /// A caller that has proven nothing.
     pub(super) fn new(from: SocketAddr, to: IpAddr) -> Self {
         let (is_local, ip) = (from.ip().is_loopback() || from.ip() == to, Some(from.ip()));
-        Self { from, to, is_member: false, is_local, certificate_id: None, not_before: 0, ip, host_user: None }
+        Self {
+            from,
+            to,
+            is_member: false,
+            is_local,
+            hides_client: false,
+            certificate_id: None,
+            not_before: 0,
+            ip,
+            host_user: None,
+        }
+    }
+
+    /// Notes whether the request has a header that only proxies add. Anybody can forge one, so that can only take rights away.
+    pub(super) fn noting_proxy(self, headers: &HeaderMap) -> Self {
+        let hides_client = ["x-forwarded-for", "forwarded", "x-real-ip"].iter().any(|name| headers.contains_key(*name));
+        Self { hides_client, ..self }
     }
 
     /// Takes the caller's address from the header `X-Forwarded-For`, if a reverse proxy has set it. Only the last address in the
     /// last such header is from the proxy itself. The caller may have forged all others.
     pub(super) fn behind_proxy(self, headers: &HeaderMap) -> Self {
-        let Some(header) = headers.get_all("x-forwarded-for").iter().next_back() else { return self };
+        let Some(header) = headers.get_all("x-forwarded-for").iter().next_back() else {
+            return self.noting_proxy(headers);
+        };
         let last = header.to_str().ok().and_then(|header| header.rsplit(',').next());
         let ip = last.and_then(|address| address.trim().parse::<IpAddr>().ok()).map(|ip| ip.to_canonical());
         Self { is_local: self.is_local && ip.is_some_and(|ip| ip.is_loopback()), ip, ..self }

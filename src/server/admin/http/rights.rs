@@ -119,7 +119,8 @@ impl Visitor {
             // Everybody has all permissions until the ACL is changed.
             Ok(_) => (!is_verified && !caller.is_local && !config.allow_anonymous).then_some(ANONYMOUS),
         };
-        let acl_decides = config.operators_by_root_acl || caller.is_local && !auth.names_operators();
+        let is_on_host = caller.is_local && !caller.hides_client;
+        let acl_decides = config.operators_by_root_acl || is_on_host && !auth.names_operators();
         let not_operator = match not_for_database {
             refusal if is_named || acl_decides || login.is_err() => refusal,
             refusal => Some((refusal.unwrap_or(NOT_IN_ACL).0, NO_OPERATOR)),

@@ -83,6 +83,8 @@ async fn visitor(facts: &str, header: &str) -> Visitor {
     };
     let forwarded = facts.split(' ').filter_map(|fact| fact.strip_prefix("for=")?.parse().ok());
     let caller = caller.behind_proxy(&forwarded.map(|value| ("x-forwarded-for".parse().unwrap(), value)).collect());
+    let untrusted = facts.split(' ').filter_map(|fact| fact.strip_prefix("header=")?.parse().ok());
+    let caller = caller.noting_proxy(&untrusted.map(|name| (name, "192.0.2.7".parse().unwrap())).collect());
     let mut visitor = Visitor::new(&view, &config, &caller, Some(header).filter(|header| !header.is_empty())).await;
     let login = Arc::new(ConsoleLogin::new(String::new(), Credentials::digest("", "")).unwrap());
     visitor.login = has("console").then_some((login, !has("other-site")));
@@ -114,6 +116,10 @@ async fn every_route_admits_only_the_callers_that_it_is_for() {
         ("certificate", "x509", "-d"),
         ("member superuser", "ip", "-do"),
         ("member superuser", "digest any:body", "-"),
+        // A proxy on this host makes its clients no operators.
+        ("local header=x-forwarded-for", "ip", "-d"),
+        ("local header=forwarded", "ip", "-d"),
+        ("local superuser header=x-real-ip", "digest super:pw", "-do"),
         // Only the last forwarded address is from the proxy.
         ("local for=127.0.0.1", "ip", "-do"),
         ("local for=127.0.0.1,198.51.100.1", "ip", "-"),
