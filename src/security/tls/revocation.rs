@@ -88,6 +88,13 @@ impl fmt::Debug for RevocationChecks {
 /// `None` if the certificate was not revoked. Otherwise the time, in seconds since 1970, and the URL that reported it.
 type RevocationStatus = Option<(i64, String)>;
 
+/// What a responder has said.
+struct ResponderStatus {
+    status: RevocationStatus,
+    /// Whether that is an earlier response, because the responder is down now.
+    is_old: bool,
+}
+
 impl RevocationChecks {
     pub(super) fn new(config: RevocationConfig, algorithms: WebPkiSupportedAlgorithms) -> Self {
         let (lists, statuses) = (ResponseCache::new(LISTS_MAX, ASK_AGAIN), ResponseCache::new(STATUSES_MAX, ASK_AGAIN));
@@ -137,7 +144,11 @@ impl RevocationChecks {
         if self.config.asks_responders {
             let has_list = signs_lists && self.has_list(&distribution_points(&certificate), issuer);
             match self.ask_responder(&certificate, issuer, has_list).await {
-                Ok(status) => return Ok(status),
+                // A response may be valid for days, and a CRL may know better by now.
+                Ok(ResponderStatus { status: None, is_old: true }) if signs_lists => {
+                    return Ok(self.search_lists(&certificate, issuer, true, &mut reasons).await.flatten());
+                }
+                Ok(ResponderStatus { status, .. }) => return Ok(status),
                 Err(reason) => reasons.push(reason),
             }
         }
@@ -145,7 +156,7 @@ impl RevocationChecks {
             reasons.push("its issuer is not allowed to sign revocation lists".to_owned());
             return Err(reasons);
         }
-        self.search_lists(&certificate, issuer, &mut reasons).await.ok_or(reasons)
+        self.search_lists(&certificate, issuer, false, &mut reasons).await.ok_or(reasons)
     }
 
     async fn ask_responder(
@@ -153,7 +164,7 @@ impl RevocationChecks {
         certificate: &X509Certificate<'_>,
         issuer: &[u8],
         has_fallback: bool,
-    ) -> Result<RevocationStatus, String> {
+    ) -> Result<ResponderStatus, String> {
         let address = responder(certificate).ok_or("it names no OCSP responder")?;
         let question = StatusQuestion::new(certificate, issuer).ok_or("its issuer's certificate is invalid")?;
         let request = question.encode().ok_or("its serial number is invalid")?;
@@ -166,7 +177,10 @@ impl RevocationChecks {
             question.read_answer(&body, &algorithms, now_s()).map(Arc::new)
         });
         let status = status.await.map_err(|reason| format!("{address}: {reason}"))?;
-        Ok(status.revocation_s.map(|when| (when, address.to_owned())))
+        Ok(ResponderStatus {
+            status: status.revocation_s.map(|when| (when, address.to_owned())),
+            is_old: self.statuses.is_unconfirmed(address, &key),
+        })
     }
 
     /// Tries the CRLs that the certificate names until one covers it. Adds to `reasons` why the others are not used.
@@ -174,6 +188,7 @@ impl RevocationChecks {
         &self,
         certificate: &X509Certificate<'_>,
         issuer: &[u8],
+        has_old_status: bool,
         reasons: &mut Vec<String>,
     ) -> Option<RevocationStatus> {
         let points = distribution_points(certificate);
@@ -181,7 +196,7 @@ impl RevocationChecks {
             reasons.push("it names no revocation list (CRL distribution point)".to_owned());
         }
         for (at, &(address, point)) in points.iter().enumerate() {
-            let has_fallback = self.has_list(&points[at + 1..], issuer);
+            let has_fallback = has_old_status || self.has_list(&points[at + 1..], issuer);
             let list = self.list(Question { address, subject: issuer, has_fallback }).await;
             match list.and_then(|list| list.revocation_s(certificate, point)) {
                 Ok(when) => return Some(when.map(|when| (when, address.to_owned()))),

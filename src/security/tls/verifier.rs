@@ -96,6 +96,14 @@ impl CertificateVerifier {
         let key = certificate_path::public_key(certificate).ok_or(CertificateError::BadEncoding)?;
         verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
     }
+
+    /// Java withholds a chain that has any signature which is not announced, even a root's own, which nobody checks. So SHA-1 is
+    /// announced, as the last choice. No such signature is accepted.
+    fn announced_schemes(&self) -> Vec<SignatureScheme> {
+        let mut schemes = self.algorithms.supported_schemes();
+        schemes.extend([SignatureScheme::ECDSA_SHA1_Legacy, SignatureScheme::RSA_PKCS1_SHA1]);
+        schemes
+    }
 }
 
 impl ClientCertVerifier for CertificateVerifier {
@@ -136,7 +144,7 @@ impl ClientCertVerifier for CertificateVerifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        self.announced_schemes()
     }
 }
 
@@ -172,6 +180,6 @@ impl ServerCertVerifier for CertificateVerifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        self.announced_schemes()
     }
 }

@@ -5,9 +5,10 @@
     clients   Clients with valid, revoked and unknown certificates, whose revocation lists and OCSP responders answer or not,
               connect to both kinds of servers.
     servers   A server whose certificate was revoked cannot join an ensemble of zkd and Apache.
+    outage    A certificate is revoked in the list while its OCSP responder is down.
     shells    `zkd cli` and Apache's shell connect to servers with such certificates (zookeeper.ssl.crl, zookeeper.ssl.ocsp).
 
-Revocation lists and OCSP answers are openssl's. Takes about a minute.
+Revocation lists and OCSP answers are openssl's. Takes about two minutes.
 """
 import concurrent.futures
 import contextlib
@@ -125,6 +126,26 @@ def check_clients(binary, authority):
     return "%d kinds of certificates are accepted or refused as on Apache, with ssl.crl and with ssl.ocsp" % len(EXPECTED)
 
 
+def check_outage(binary, authority):
+    """The responder's last answer is valid for a day. A server asks again after 30 s."""
+    addresses = [authority.address + "outage.crl"], [authority.address + "ocsp"]
+    leaving, staying = (authority.issue_revocable(name, *addresses) for name in ("leaving", "staying"))
+    port = reserve_port()
+    stores = store_settings(staying, authority.pem)
+    with zkd(binary)(extra={"secureClientPort": str(port), "ssl.ocsp": "true", **stores}):
+        for pem in (leaving, staying):
+            wait_until(lambda pem=pem: verdict(port, client_context(authority, pem)) == ACCEPTED, "a valid certificate is refused")
+        authority.is_responder_down = True
+        try:
+            authority.set_status("leaving", "R")
+            authority.publish_list("outage.crl")
+            wait_until(lambda: verdict(port, client_context(authority, leaving)) == REFUSED, "the revoked client still gets in", 90)
+            assert verdict(port, client_context(authority, staying)) == ACCEPTED
+        finally:
+            authority.is_responder_down = False
+    return "while the responder is down, the list decides"
+
+
 def check_servers(binary, authority):
     """The third server's certificate is revoked before it starts."""
     lists = [authority.address + "servers.crl"]
@@ -195,7 +216,7 @@ def main():
         # The members cannot reach this program's loopback address.
         authority = RevokingAuthority(directory, router_address(1))
         try:
-            run_parts({"clients": check_clients, "servers": check_servers, "shells": check_shells}, args.only, args.zkd, authority)
+            run_parts({"clients": check_clients, "servers": check_servers, "shells": check_shells, "outage": check_outage}, args.only, args.zkd, authority)
         finally:
             authority.close()
     return 0

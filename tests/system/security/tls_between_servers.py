@@ -93,22 +93,24 @@ class UnusualCertificates:
         self.sign("v1", "v1-root", key=("rsa:2048",))
         self.sign("root", None, authority, subject="/CN=root")
         self.sign("p521", "root", host[2], key=("ec", "-pkeyopt", "ec_paramgen_curve:P-521"))
-        self.sign("rsa", "root", host[4], key=("rsa:5120",))
+        # Nobody checks a root's own signature, but Java presents a chain only if the other side announces all of them.
+        self.sign("sha1-root", None, authority, key=("rsa:2048",), subject="/CN=sha1-root", digest="-sha1")
+        self.sign("rsa", "sha1-root", host[4], key=("rsa:5120",))
         self.sign("policies", "root", authority, "certificatePolicies=critical,1.2.3",
                   "policyConstraints=critical,requireExplicitPolicy:0", "inhibitAnyPolicy=critical,0", subject="/CN=policies")
         self.sign("policy", "policies", "certificatePolicies=1.2.3", host[3])
         self.sign("expired", "root", host[5], days=-1)
         self.sign("stranger", None, authority, subject="/CN=stranger")
         self.sign("good", "root", host[5])
-        self.trust_store = self.join("trust.pem", "v1-root.crt", "root.crt")
-        self.key_stores = [self.pem("v1"), self.pem("p521"), self.pem("policy", "policies"), self.pem("rsa"),
+        self.trust_store = self.join("trust.pem", "v1-root.crt", "root.crt", "sha1-root.crt")
+        self.key_stores = [self.pem("v1"), self.pem("p521"), self.pem("policy", "policies"), self.pem("rsa", "sha1-root"),
                            self.store_with_several("expired", "good", "stranger")]
 
     def path(self, name):
         return os.path.join(self.directory, "unusual-" + name)
 
     def sign(self, name, authority, *extensions, key=("ec", "-pkeyopt", "ec_paramgen_curve:P-256"),
-             subject="/O=zkd/CN=server", days=2):
+             subject="/O=zkd/CN=server", days=2, digest="-sha512"):
         """Makes a key and its certificate, signed by this authority or by itself. Without extensions it has version 1."""
         with open(self.path("cnf"), "w") as f:
             f.write("[req]\ndistinguished_name=dn\n[dn]\n[more]\n%s\n" % "\n".join(extensions))
@@ -120,7 +122,7 @@ class UnusualCertificates:
             signer = ["-CA", self.path(authority + ".crt"), "-CAkey", self.path(authority + ".key"),
                       "-set_serial", str(len(os.listdir(self.directory)))]
         more = ["-extfile", self.path("cnf"), "-extensions", "more"] if extensions else []
-        run("openssl", "x509", "-req", "-sha512", "-in", self.path("csr"), *signer, *more, "-days", str(days),
+        run("openssl", "x509", "-req", digest, "-in", self.path("csr"), *signer, *more, "-days", str(days),
             "-out", self.path(name + ".crt"))
 
     def join(self, name, *parts):

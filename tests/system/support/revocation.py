@@ -22,6 +22,7 @@ class RevokingAuthority(Authority):
         os.mkdir(self.public)
         self.responder = Authority.issue(self, "responder", "/CN=responder", extensions=("extendedKeyUsage=OCSPSigning",))
         self.statuses = {}
+        self.is_responder_down = False
         self.lock = threading.Lock()
         self.server = http.server.ThreadingHTTPServer((host, 0), self.handler())
         self.address = "http://%s:%d/" % (host, self.server.server_port)
@@ -104,6 +105,9 @@ class RevokingAuthority(Authority):
                 self.reply(self.rfile.read(int(self.headers["Content-Length"])))
 
             def reply(self, request):
+                if authority.is_responder_down:
+                    self.send_error(503)
+                    return
                 answer = authority.answer(request)
                 self.send_response(200)
                 self.send_header("Content-Type", "application/ocsp-response")

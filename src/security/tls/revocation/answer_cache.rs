@@ -99,6 +99,13 @@ impl<T: Expires> ResponseCache<T> {
         slot.is_some_and(|slot| slot.borrow().valid().is_some())
     }
 
+    /// Whether the last fetch for this question has failed, or has not ended.
+    pub(super) fn is_unconfirmed(&self, address: &str, subject: &[u8]) -> bool {
+        let Some(slot) = self.slots.lock().get(&key(address, subject)).cloned() else { return true };
+        let last = slot.borrow();
+        last.failure.is_some() || !matches!(last.fetch, Fetch::EndedAt(_))
+    }
+
     /// Whether a fetch has failed last, or has been running for longer than a handshake waits.
     pub(super) fn has_failure(&self) -> bool {
         let hangs = |fetch| matches!(fetch, Fetch::RunningSince(began) if began.elapsed() > TIMEOUT);

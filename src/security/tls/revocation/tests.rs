@@ -161,7 +161,9 @@ async fn an_old_answer_counts_until_it_expires_if_the_address_fails() {
     for (question, valid) in [(b"1", true), (b"2", false)] {
         let _first = cache.get(about(question), move |_| async move { Ok(Arc::new(Valid(valid))) }).await;
         assert_eq!(cache.has_failure(), !valid, "only the first question's address has failed before");
+        assert!(!cache.is_unconfirmed(about(question).address, question));
         let second = cache.get(about(question), |_| async { Err("unreachable".to_owned()) }).await;
+        assert!(cache.is_unconfirmed(about(question).address, question));
         assert_eq!(second.map(drop), if valid { Ok(()) } else { Err("unreachable".to_owned()) });
     }
 }
