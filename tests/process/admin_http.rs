@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 
-use crate::support::{ADMIN_SERVER, Client, Server, admin_address, ask_admin, eventually};
+use crate::support::{ADMIN_SERVER, Client, EPHEMERAL, Server, admin_address, ask_admin, eventually};
 
 /// Starts a server with an admin server. Returns the admin server's address.
 fn with_admin(lines: &str) -> (Server, SocketAddr) {
@@ -75,6 +75,19 @@ fn a_failed_restore_returns_the_reason_and_does_not_use_up_the_rate_limit() {
     let (status, answer) = ask(address, "POST", "restore", &snapshot);
     let answer = String::from_utf8(answer).expect("text");
     assert!(status == 429 && answer.contains("admin.rateLimiterIntervalInMS"), "{status}: {answer}");
+}
+
+#[test]
+fn a_restore_ends_all_sessions_so_that_a_released_lock_does_not_come_back() {
+    let (server, address) = with_admin("");
+    let mut holder = server.connect();
+    holder.create_with("/lock", "", EPHEMERAL, zkd::wire::proto::OPEN_ACL).expect("created");
+    let (_, snapshot) = ask(address, "GET", "snapshot", b"");
+    holder.delete("/lock").expect("released");
+    assert_eq!(ask(address, "POST", "restore", &snapshot).0, 200);
+    let mut other = eventually("the server serves again", || Client::connect(server.client_address()).ok());
+    other.create("/lock", "").expect("it is free");
+    assert_eq!(holder.reconnect(server.client_address()).err(), Some(zkd::wire::proto::ErrorCode::SESSION_EXPIRED));
 }
 
 #[test]

@@ -114,6 +114,11 @@ impl DatabaseBuilder {
         self.last_zxid
     }
 
+    /// Ends all sessions. Their ephemeral znodes stay, until a server that takes writes finds them without an owner.
+    pub fn forget_sessions(&mut self) {
+        self.sessions.clear();
+    }
+
     /// Raises the last zxid to `zxid`, if it is lower.
     pub fn advance_last_zxid(&mut self, zxid: Zxid) {
         if let Some(tree) = &mut self.tree {

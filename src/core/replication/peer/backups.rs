@@ -141,6 +141,8 @@ impl QuorumPeer {
         if let Some(mut load) = self.to_restore.take() {
             // This leaves a gap in the log. Without it, txns after the restore would appear to continue those before it.
             load.advance_last_zxid(Zxid(last.0 + 1));
+            // A client that resumed its session would own the locks of that time without knowing it, and miss what was undone.
+            load.forget_sessions();
             self.restored += 1;
             self.core.take_over(now, *load);
             return;
