@@ -2,9 +2,9 @@
 
 use rustix::process::Signal;
 use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{ErrorCode, MultiHeader, OpCode};
+use zkd::wire::proto::{ErrorCode, MultiHeader, OpCode, RequestHeader};
 
-use crate::support::{Ensemble, Server, eventually, zkd};
+use crate::support::{Ensemble, Server, eventually, path_body, zkd};
 
 fn metric(server: &Server, name: &str) -> Option<u64> {
     let metrics = server.four_letter_word("mntr").ok()?;
@@ -96,6 +96,44 @@ fn a_request_above_the_limit_gets_an_error_and_the_connection_stays() {
     assert_eq!(client.get("/a").map(|(data, _)| data).as_deref(), Ok("before"));
     assert!(server.log().lines().any(|line| line.contains("jute.maxbuffer") && line.contains("\"/a\"")));
     assert_eq!(client.request(OpCode::SET_WATCHES, &vec![0; 2 << 20]), Err(ErrorCode::CONNECTION_LOSS));
+}
+
+#[test]
+fn a_request_above_the_limit_gets_its_error_only_when_all_of_it_was_sent() {
+    let server = Server::standalone("jute.maxbuffer=2000\n");
+    let mut client = server.connect();
+    let mut frame = 100_000_i32.to_be_bytes().to_vec();
+    RequestHeader { xid: 1, op: OpCode::SET_DATA }.encode(&mut frame);
+    frame.ustring("/a");
+    frame.resize(4 + 100_000, 0);
+    let (most, last) = frame.split_at(frame.len() - 1);
+    client.send_bytes(most);
+    eventually("the server sees the length", || server.log().contains("refusing a request").then_some(()));
+    server.connect().create("/later", "").expect("created");
+    assert!(!client.has_reply(), "the Java client would disconnect");
+    client.send_bytes(last);
+    assert_eq!(client.receive().expect("a reply").0.error, ErrorCode::BAD_ARGUMENTS);
+    client.get("/later").expect("the connection goes on");
+}
+
+#[test]
+fn a_cache_may_fill_the_spare_memory_with_watches_until_the_tree_needs_it() {
+    let server = Server::standalone("memoryMaxBytes=64M\nforceSync=no\n");
+    let mut cache = server.connect();
+    // These watches take twice their share.
+    for number in 0..2400 {
+        let path = format!("/{number:04000}");
+        cache.create(&path, "").expect("created");
+        let mut watch = path_body(&path);
+        watch.boolean(true);
+        cache.request(OpCode::GET_DATA, &watch).expect("watched");
+    }
+    let mut writer = server.connect();
+    for number in 0..160 {
+        writer.create(&format!("/data-{number}"), &"x".repeat(100_000)).expect("below the data limit");
+    }
+    eventually("the cache is disconnected", || cache.get("/").err());
+    assert!(server.log().contains("its watches do not fit"));
 }
 
 #[test]

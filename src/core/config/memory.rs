@@ -112,6 +112,12 @@ impl ElasticShare {
     pub fn beside(self, tree_bytes: u64) -> u64 {
         self.least.saturating_add(self.half.saturating_sub(tree_bytes) / self.divisor).min(self.most)
     }
+
+    /// Its size if it borrows all that a tree of `tree_bytes` leaves of its half.
+    #[must_use]
+    pub fn with_all_spare(self, tree_bytes: u64) -> u64 {
+        self.least.saturating_add(self.half.saturating_sub(tree_bytes)).min(self.most)
+    }
 }
 
 /// The limits that follow from a server's memory, bytes.

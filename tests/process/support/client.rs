@@ -176,6 +176,19 @@ impl Client {
         if header.error == ErrorCode::OK { Ok(record) } else { Err(header.error) }
     }
 
+    /// Sends bytes that need not be a whole request.
+    pub(crate) fn send_bytes(&mut self, bytes: &[u8]) {
+        self.stream.write_all(bytes).expect("sent");
+    }
+
+    /// Whether a reply has begun to arrive.
+    pub(crate) fn has_reply(&self) -> bool {
+        self.stream.set_nonblocking(true).expect("a socket");
+        let peeked = self.stream.peek(&mut [0]);
+        self.stream.set_nonblocking(false).expect("a socket");
+        peeked.is_ok()
+    }
+
     /// Sends a ping and does not read the reply.
     pub(crate) fn send_ping(&mut self) -> Result<(), ErrorCode> {
         self.write(ReplyHeader::PING_XID, OpCode::PING, &[])

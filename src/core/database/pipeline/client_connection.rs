@@ -28,7 +28,7 @@ pub use chunks::UnsentMemory;
 pub use info::ConnectionInfo;
 pub use long_read::LongRead;
 pub use receive::{FrameArrival, receive};
-pub(super) use receive::{ReceiveBatch, keep_alive, receive_in, receive_too_long};
+pub(super) use receive::{ReceiveBatch, begin_too_long, keep_alive, receive_in, refuse_too_long};
 
 pub(super) use self::queue::WriteTurn;
 use self::queue::{LargeRequest, QueuedRequest, RequestQueue, WaitingRead, WritePermit};

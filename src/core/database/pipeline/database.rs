@@ -4,7 +4,7 @@ mod limits;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::task::Waker;
 
 use parking_lot::{Mutex, RwLock};
@@ -63,6 +63,8 @@ pub struct Database {
     limits: DatabaseLimits,
     /// Whether [`Database::close_largest_watchers`] may have something to do.
     has_excess_watches: AtomicBool,
+    /// How far the watches exceed their share, bytes. The other shares cannot borrow that memory.
+    excess_watch_bytes: AtomicU64,
     /// See [`Database::leader_knows_clickhouse`].
     leader_knows_clickhouse: bool,
     /// See [`Database::stats`].
@@ -158,6 +160,7 @@ impl Database {
             file_snapshot: None,
             limits: DatabaseLimits::NONE,
             has_excess_watches: AtomicBool::new(false),
+            excess_watch_bytes: AtomicU64::new(0),
             leader_knows_clickhouse: false,
             stats: Vec::new(),
         }

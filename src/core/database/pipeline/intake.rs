@@ -18,7 +18,7 @@ use parking_lot::MutexGuard;
 use self::waiting::{NextRequest, Waiting};
 pub use self::waiting::{Wait, WaitReason};
 use super::admission::PoolShare;
-use super::client_connection::{ReceiveBatch, WriteTurn, keep_alive, receive_in, receive_too_long};
+use super::client_connection::{ReceiveBatch, WriteTurn, begin_too_long, keep_alive, receive_in, refuse_too_long};
 use super::{
     AdmissionControl, ClientConnection, ClientLimits, ConnectionPhase, ConnectionState, Database, FrameArrival,
     UNREAD_COUNTED_BYTES_MIN, WriteRequest,
@@ -319,17 +319,19 @@ impl IntakePass<'_> {
 
     /// Handles frames that can share one reading of the clock.
     fn take_frames(&mut self, input: &[u8], now: Now) -> TakenFrames {
-        let mut done = self.skip(input, 0);
+        let mut done = self.skip(input, now);
         for _ in 0..UNTIMED_MAX {
             let Some(next) = self.next_request(&input[done..], now.instant) else {
                 return TakenFrames { bytes: done, has_more: false };
             };
             self.outcome.frames += 1;
             if !next.is_complete() {
-                let arrival = self.arrival(now);
                 let connection = self.context.connection;
-                receive_too_long(self.database, connection, &mut self.state, next.start, next.length, arrival);
-                done += self.skip(&input[done..], next.frame_bytes());
+                let header = begin_too_long(self.database, connection, &mut self.state, next.start, next.length);
+                let waiting = self.intake.waiting.get_or_insert_default();
+                waiting.skip = next.frame_bytes();
+                waiting.skipped_header = header;
+                done += self.skip(&input[done..], now);
                 return TakenFrames { bytes: done, has_more: true };
             }
             done += next.frame_bytes();
@@ -485,17 +487,20 @@ impl IntakePass<'_> {
         arrival
     }
 
-    /// Discards the bytes at the start of `input` that belong to a request which is too long, and returns their number. `more` is
-    /// the size of such a request if it begins there, and otherwise 0.
+    /// Discards the bytes at the start of `input` that belong to a request which is too long, and returns their number.
     #[inline]
-    fn skip(&mut self, input: &[u8], more: usize) -> usize {
-        if more == 0 && self.intake.waiting.is_none() {
-            return 0;
+    fn skip(&mut self, input: &[u8], now: Now) -> usize {
+        let Some(waiting) = &mut self.intake.waiting else { return 0 };
+        let skipped = input.len().min(waiting.skip);
+        waiting.skip -= skipped;
+        if waiting.skip == 0
+            && let Some(header) = waiting.skipped_header.take()
+            && takes_frames(&self.state)
+        {
+            let arrival = self.arrival(now);
+            refuse_too_long(self.database, self.context.connection, &mut self.state, &header, arrival);
+            self.outcome.has_progressed = true;
         }
-        let waiting = self.intake.waiting.get_or_insert_default();
-        let unwanted = waiting.skip + more;
-        let skipped = input.len().min(unwanted);
-        waiting.skip = unwanted - skipped;
         skipped
     }
 }

@@ -78,16 +78,15 @@ pub fn receive(
     receive_in(&mut ReceiveBatch::new(connection), database, state, frame, arrival, None)
 }
 
-/// Handles a request of `length` bytes that exceeds `jute.maxbuffer`, of which `start` has arrived. It gets an error after the
-/// responses to earlier requests. The connection is closed instead if the client would not notice that error.
-pub(crate) fn receive_too_long(
+/// Begins a request of `length` bytes that exceeds `jute.maxbuffer`, of which `start` has arrived. Returns its header, for
+/// [`refuse_too_long`]. The connection is closed instead if the client would not notice that error.
+pub(crate) fn begin_too_long(
     database: &Database,
-    connection: &Arc<ClientConnection>,
+    connection: &ClientConnection,
     state: &mut ConnectionState,
     start: &[u8],
     length: usize,
-    arrival: FrameArrival,
-) {
+) -> Option<Box<[u8]>> {
     let client = connection.address();
     let path = path_of_request(start);
     let max = database.limits().request_bytes_max;
@@ -98,10 +97,7 @@ pub(crate) fn receive_too_long(
         if is_logged {
             warn!(%client, path, bytes = length, max, "refusing a request: it is longer than jute.maxbuffer allows");
         }
-        let only_header = &start[..start.len() - body.len()];
-        let mut batch = ReceiveBatch::new(connection);
-        receive_in(&mut batch, database, state, only_header, arrival, Some(RefusalReason::TooLong));
-        return;
+        return Some(start[..start.len() - body.len()].into());
     }
     if is_logged {
         warn!(
@@ -110,6 +106,19 @@ pub(crate) fn receive_too_long(
         );
     }
     state.abort();
+    None
+}
+
+/// Gives a request that is too long an error, after the responses to earlier requests. All of it must have arrived: the Java client
+/// disconnects at a response to a request that it is still sending.
+pub(crate) fn refuse_too_long(
+    database: &Database,
+    connection: &Arc<ClientConnection>,
+    state: &mut ConnectionState,
+    header: &[u8],
+    arrival: FrameArrival,
+) {
+    receive_in(&mut ReceiveBatch::new(connection), database, state, header, arrival, Some(RefusalReason::TooLong));
 }
 
 /// Whether an error in the response to this operation reaches the application.

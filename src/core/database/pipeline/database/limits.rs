@@ -65,7 +65,12 @@ impl Database {
     /// The share of the memory for unread responses and events, bytes.
     #[must_use]
     pub fn unread_bytes_max(&self) -> usize {
-        usize::try_from(self.limits.unread.beside(self.tree.held_bytes())).unwrap_or(usize::MAX)
+        usize::try_from(self.limits.unread.beside(self.lasting_bytes())).unwrap_or(usize::MAX)
+    }
+
+    /// How much of the tree's half of the memory is taken.
+    fn lasting_bytes(&self) -> u64 {
+        self.tree.held_bytes().saturating_add(self.excess_watch_bytes.load(Relaxed))
     }
 
     /// Encoded lists of children may take a part of the share for unread responses.
@@ -78,7 +83,7 @@ impl Database {
     }
 
     pub(super) fn old_version_bytes_max(&self) -> u64 {
-        self.limits.old_versions.beside(self.tree.held_bytes())
+        self.limits.old_versions.beside(self.lasting_bytes())
     }
 
     /// Applies the shares that the tree leaves at its present size. The caller must not hold the lock of any connection.
@@ -94,8 +99,8 @@ impl Database {
         self.has_excess_watches.store(true, Relaxed);
     }
 
-    /// While the watches exceed their share by more than a quarter, closes the connection that is most to blame. Unlike a refused
-    /// watch, that is noticed by every recipe. The caller must not hold the lock of any connection.
+    /// While the watches take more than is tolerated, closes the connection that is most to blame. Unlike a refused watch, that
+    /// is noticed by every recipe. The caller must not hold the lock of any connection.
     #[inline]
     pub fn close_largest_watchers(&self, wake: &mut Vec<Waker>) {
         if self.has_excess_watches.load(Relaxed) {
@@ -107,9 +112,15 @@ impl Database {
     /// Returns whether a connection had to be closed.
     #[cold]
     fn close_largest_watcher(&self, wake: &mut Vec<Waker>) -> bool {
-        let tolerated = (self.watch_bytes_max() / 4).saturating_mul(5);
+        let share = self.watch_bytes_max();
         let watchers = self.watchers.lock();
         let bytes = watchers.table.memory_bytes();
+        self.excess_watch_bytes.store(bytes.saturating_sub(share), Relaxed);
+        let mut tolerated = (share / 4).saturating_mul(5);
+        // A cache of existing znodes would set its watches again, and be disconnected for ever. So it may use what is free.
+        if !watchers.table.has_leak() {
+            tolerated = tolerated.max(self.limits.watches.with_all_spare(self.tree.held_bytes()));
+        }
         if bytes <= tolerated {
             return false;
         }

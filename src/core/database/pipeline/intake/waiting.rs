@@ -92,6 +92,8 @@ pub(super) struct Waiting {
     pub(super) throttled_since: Option<Instant>,
     /// How many more bytes belong to a request that is too long.
     pub(super) skip: usize,
+    /// The header of that request, which is refused when those bytes have arrived.
+    pub(super) skipped_header: Option<Box<[u8]>>,
 }
 
 /// A ping that may be in the socket behind a full backlog, where the server cannot see it.
