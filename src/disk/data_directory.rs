@@ -1,8 +1,8 @@
 //! A `version-2` directory that a server has opened and locked: whether its path still leads to it, and which files are its own.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs::{Metadata, TryLockError};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::ops::Deref;
 use std::os::unix::fs::MetadataExt;
 use std::sync::OnceLock;
@@ -11,8 +11,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use parking_lot::Mutex;
 
 use super::directory::Directory;
+use super::file_stamp::{FileStamp, origin_of};
 use super::own_files::{create_file, create_subdirectory};
 use super::real_disk::VERSION_DIR;
+use crate::database::storage::disk::is_unfinished_file;
 use crate::database::storage::log_files::LogFile;
 use crate::database::storage::snapshot_files::SnapshotFile;
 use crate::database::storage::txn_log::LogOrigin;
@@ -27,13 +29,16 @@ pub struct DataDirectory {
     identity: Mutex<DirectoryId>,
     /// Another identity that the same directory is known to have.
     alias: Mutex<Option<DirectoryId>>,
-    /// The snapshots and logs that were there at the start, or that this process has written.
-    own_names: Mutex<BTreeSet<String>>,
+    /// The snapshots and logs that were there at the start, or that this process has written. The logs of earlier processes have
+    /// no stamp.
+    own_files: Mutex<BTreeMap<String, Option<FileStamp>>>,
+    /// Held from when a snapshot gets its name until it is in `own_files`.
+    publishing: Mutex<()>,
     /// The last log that this process has begun.
     newest_log: Mutex<Option<(String, LogOrigin)>>,
     /// The name of that log, once another one has been found in its place.
     overwritten_log: OnceLock<String>,
-    /// The path of the directory in which the files are, once theirs was removed and other data have taken its place.
+    /// The path of the directory in which the files are, once other data have taken their place.
     refuge: Mutex<Option<String>>,
 }
 
@@ -62,6 +67,17 @@ pub enum PathTarget {
     Unknown,
 }
 
+/// Who has written a file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Writer {
+    /// That includes the snapshots that were there at the start.
+    ThisServer,
+    /// It has put the file there since the start, or has changed it.
+    AnotherProgram,
+    /// The file cannot be read, or is a log that was there at the start.
+    Unknown,
+}
+
 /// The result of an attempt to lock a directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LockResult {
@@ -74,13 +90,22 @@ pub(super) enum LockResult {
 impl DataDirectory {
     /// `files` is the directory `version-2` in `root`.
     pub(super) fn new(root: Directory, files: Directory) -> io::Result<Self> {
-        let own_names = files.names()?.into_iter().filter(|name| is_snapshot_or_log(name)).collect();
+        let mut own_files = BTreeMap::new();
+        for name in files.names()? {
+            if SnapshotFile::parse(&name).is_some() {
+                let stamp = FileStamp::of(&files, &name).ok();
+                own_files.insert(name, stamp);
+            } else if LogFile::parse(&name).is_some() {
+                own_files.insert(name, None);
+            }
+        }
         Ok(Self {
             identity: Mutex::new(DirectoryId::of(&files.metadata()?)),
             files,
             root,
             alias: Mutex::default(),
-            own_names: Mutex::new(own_names),
+            own_files: Mutex::new(own_files),
+            publishing: Mutex::default(),
             newest_log: Mutex::default(),
             overwritten_log: OnceLock::new(),
             refuge: Mutex::default(),
@@ -162,16 +187,57 @@ impl DataDirectory {
         let mut new = create_subdirectory(&self.root, VERSION_DIR)?;
         if !new.names()?.is_empty() || lock(&new) == LockResult::Taken {
             // That may be an outdated copy, as `mv` to another volume leaves one, or a backup to which somebody wants to go back.
-            let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-            new = create_subdirectory(&self.root, &format!("{VERSION_DIR}.saved.{now_ms}"))?;
-            *self.refuge.lock() = Some(new.to_string());
+            new = self.create_refuge()?;
         }
+        self.continue_in(&new)
+    }
+
+    /// Leaves the directory to the data that somebody has put there. What this server has written goes to a
+    /// [`refuge`](Self::refuge), and so does all that it writes from now on. `views` are the values that stand for this directory:
+    /// two, if it has both snapshots and logs.
+    pub(super) fn give_way(&self, views: &[&Self], records: &[&str]) -> io::Result<()> {
+        let refuge = self.create_refuge()?;
+        for name in self.files.names()? {
+            let is_own = views.iter().any(|view| view.writer_of(&name) == Writer::ThisServer);
+            if is_own || is_unfinished_file(&name) || records.contains(&name.as_str()) {
+                match self.files.move_to(&name, &refuge) {
+                    // It has been finished or purged meanwhile.
+                    Err(error) if error.kind() == ErrorKind::NotFound => {}
+                    moved => moved?,
+                }
+            }
+        }
+        refuge.sync()?;
+        self.files.sync()?;
+        self.continue_in(&refuge)
+    }
+
+    fn create_refuge(&self) -> io::Result<Directory> {
+        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        let refuge = create_subdirectory(&self.root, &format!("{VERSION_DIR}.saved.{now_ms}"))?;
+        *self.refuge.lock() = Some(refuge.to_string());
+        Ok(refuge)
+    }
+
+    fn continue_in(&self, new: &Directory) -> io::Result<()> {
         *self.identity.lock() = DirectoryId::of(&new.metadata()?);
-        self.files.continue_in(&new);
+        self.files.continue_in(new);
         Ok(())
     }
 
-    /// Where the files are if they are not at the path, because their directory was removed and other data have taken its place.
+    /// Who has written a snapshot or log.
+    pub(super) fn writer_of(&self, name: &str) -> Writer {
+        // While this is held, no snapshot of this server has a name and no stamp yet.
+        let _publishing = self.publishing.lock();
+        let Ok(found) = FileStamp::of(&self.files, name) else { return Writer::Unknown };
+        match self.own_files.lock().get(name) {
+            Some(Some(own)) if *own == found => Writer::ThisServer,
+            Some(None) => Writer::Unknown,
+            Some(Some(_)) | None => Writer::AnotherProgram,
+        }
+    }
+
+    /// Where the files are if they are not at the path, because other data have taken their place.
     #[must_use]
     pub fn refuge(&self) -> Option<String> {
         self.refuge.lock().clone()
@@ -179,30 +245,37 @@ impl DataDirectory {
 
     /// Runs `publish`, which gives a new snapshot or log its name, unless that would replace a file of somebody else.
     pub(super) fn publish_as<T>(&self, name: &str, publish: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let is_own = self.own_names.lock().contains(name);
+        let is_own = self.own_files.lock().contains_key(name);
         if !is_own && self.files.entry_facts(name).is_ok() {
             let why = format!("another program has put {} there since the start", self.files.describe(name));
             return Err(io::Error::new(ErrorKind::AlreadyExists, why));
         }
         let published = publish();
         // A failure may come after the file has got its name.
-        self.own_names.lock().insert(name.to_owned());
+        let stamp = FileStamp::of(&self.files, name).ok();
+        self.own_files.lock().insert(name.to_owned(), stamp);
         published
+    }
+
+    /// [`publish_as`](Self::publish_as) for a snapshot.
+    pub(super) fn publish_snapshot<T>(&self, name: &str, publish: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let _publishing = self.publishing.lock();
+        self.publish_as(name, publish)
     }
 
     /// Forgets the names of files that are gone, whoever has removed them.
     pub(super) fn forget_removed_files(&self) {
-        let mut gone = self.own_names.lock().clone();
+        let mut gone = self.own_files.lock().clone();
         let Ok(names) = self.files.names() else { return };
         for name in &names {
             gone.remove(name);
         }
-        self.own_names.lock().retain(|name| !gone.contains(name));
+        self.own_files.lock().retain(|name, _| !gone.contains_key(name));
     }
 
     /// Gives a new log its name, and remembers how it begins.
     pub(super) fn publish_log(&self, temporary: &str, name: &str) -> io::Result<()> {
-        let origin = self.origin_of(temporary);
+        let origin = origin_of(&self.files, temporary);
         // A log that was truncated away may have had the same name.
         *self.newest_log.lock() = None;
         self.publish_as(name, || self.files.rename(temporary, name))?;
@@ -218,7 +291,7 @@ impl DataDirectory {
     pub fn check_newest_log(&self) -> io::Result<()> {
         let newest = self.newest_log.lock().clone();
         if let Some((name, own)) = &newest
-            && self.origin_of(name).is_some_and(|found| found.is_unrelated_to(*own))
+            && origin_of(&self.files, name).is_some_and(|found| found.is_unrelated_to(*own))
             // The log thread may have begun another one of this name meanwhile.
             && *self.newest_log.lock() == newest
         {
@@ -232,12 +305,6 @@ impl DataDirectory {
     pub fn overwritten_log(&self) -> Option<String> {
         let path = self.files.describe(self.overwritten_log.get()?);
         Some(format!("another program has overwritten {path} with a different log"))
-    }
-
-    fn origin_of(&self, log: &str) -> Option<LogOrigin> {
-        let mut start = [0; LogOrigin::BYTES];
-        self.files.open_file(log).and_then(|mut file| file.read_exact(&mut start)).ok()?;
-        LogOrigin::parse(&start)
     }
 }
 
@@ -261,10 +328,6 @@ pub(super) fn lock(dir: &Directory) -> LockResult {
 /// Compares the directories and not their paths: a link to a directory is the same directory.
 pub(super) fn are_same(one: &Directory, other: &Directory) -> io::Result<bool> {
     Ok(DirectoryId::of(&one.metadata()?) == DirectoryId::of(&other.metadata()?))
-}
-
-fn is_snapshot_or_log(name: &str) -> bool {
-    SnapshotFile::parse(name).is_some() || LogFile::parse(name).is_some()
 }
 
 #[cfg(test)]
@@ -334,7 +397,7 @@ mod tests {
         assert_eq!(["snapshot.1", "snapshot.2", "snapshot.3", "snapshot.3"].map(publish), [true, false, true, true]);
         dir.remove("snapshot.3").expect("removes");
         dir.forget_removed_files();
-        assert_eq!(Vec::from_iter(dir.own_names.lock().clone()), ["snapshot.1"]);
+        assert_eq!(Vec::from_iter(dir.own_files.lock().clone().into_keys()), ["snapshot.1"]);
     }
 
     #[test]

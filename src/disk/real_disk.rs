@@ -5,12 +5,12 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use super::atomic_file::{NewFile, replace};
-use super::data_directory::{DataDirectory, LockResult, are_same, lock};
+use super::data_directory::{DataDirectory, LockResult, Writer, are_same, lock};
 use super::direct_io::PieceSize;
 use super::directory::Directory;
+use super::file_stamp::identity_of;
 use super::gradual_removal::remove_gradually;
 use super::own_files::{create_directory, open_unshared};
 use super::read_ahead::PrefetchingReader;
@@ -18,7 +18,7 @@ use super::snapshot_reserve::{SnapshotReserve, SpendingWriter};
 use super::volume::is_out_of_space;
 use crate::database::storage::disk::is_unfinished_file;
 use crate::database::storage::log_files::LogFile;
-use crate::database::storage::snapshot_files::SnapshotFile;
+use crate::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
 use crate::database::storage::{Dir, Disk};
 
 /// A smaller file is not worth the buffers and the thread of [`PrefetchingReader`].
@@ -127,6 +127,29 @@ impl RealDisk {
         self.logs.restore()
     }
 
+    /// Who has written each of the complete snapshots.
+    ///
+    /// # Errors
+    /// If the directory cannot be listed.
+    pub fn snapshot_writers(&self) -> io::Result<Vec<Writer>> {
+        let mut snapshots = list_snapshots(self)?;
+        snapshots.retain(|file| looks_complete(self, file).unwrap_or(true));
+        Ok(snapshots.iter().map(|file| self.snapshots.writer_of(&file.name)).collect())
+    }
+
+    /// Leaves both `version-2` directories to the data that somebody has put there, and continues beside them. The files
+    /// `records` go along, whoever has written them.
+    ///
+    /// # Errors
+    /// File system errors.
+    pub fn give_way(&self, records: &[&str]) -> io::Result<()> {
+        if are_same(&self.snapshots, &self.logs)? {
+            return self.snapshots.give_way(&[&self.snapshots, &self.logs], records);
+        }
+        self.logs.give_way(&[&self.logs], records)?;
+        self.snapshots.give_way(&[&self.snapshots], records)
+    }
+
     /// The directory in which the [`LogWriter`](super::LogWriter) writes.
     #[must_use]
     pub const fn log_dir(&self) -> &Arc<DataDirectory> {
@@ -190,7 +213,7 @@ impl RealDisk {
         let mut write = || {
             let mut file = NewFile::create_in_pieces(&self.snapshots, name, piece_size)?;
             fill(&mut SpendingWriter { out: &mut file, loan: &mut loan })?;
-            self.snapshots.publish_as(name, || file.finish())
+            self.snapshots.publish_snapshot(name, || file.finish())
         };
         write().inspect_err(|_| loan.repay())
     }
@@ -223,10 +246,7 @@ impl Disk for RealDisk {
     }
 
     fn identity(&self, dir: Dir, name: &str) -> io::Result<u64> {
-        // Inode numbers are reused, and not every file system has the time of creation.
-        let metadata = self.dir(dir).open_file(name)?.metadata()?;
-        let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        Ok(metadata.ino().rotate_left(32) ^ created.unwrap_or_default().as_nanos() as u64)
+        identity_of(self.dir(dir), name)
     }
 
     fn open_to_load(&self, dir: Dir, name: &str) -> io::Result<Box<dyn Read + Send>> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use rustix::process::Signal;
 use zkd::wire::ids::Sid;
@@ -102,6 +103,25 @@ fn status_warns_until_the_files_are_complete() {
 }
 
 #[test]
+fn status_warns_while_the_file_system_refuses_snapshots() {
+    let server = Server::standalone("snapCount=10\n");
+    // Permissions would not hinder root.
+    let obstacles: Vec<_> =
+        (1..200).map(|zxid| server.data_dir().join(format!("version-2/tmp.snapshot.{zxid:x}"))).collect();
+    obstacles.iter().for_each(|obstacle| fs::create_dir(obstacle).expect("creates"));
+    let mut client = server.connect();
+    client.create("/a", "").expect("created");
+    let mut warns_after_a_write = || {
+        client.set("/a", "").expect("written");
+        let status = zkd(&["status", &server.client_address().to_string()]);
+        String::from_utf8_lossy(&status.stdout).contains("could not write its last snapshot")
+    };
+    eventually("the failure is reported", || warns_after_a_write().then_some(()));
+    obstacles.iter().for_each(|obstacle| fs::remove_dir(obstacle).expect("removes"));
+    eventually("the warning ends", || (!warns_after_a_write()).then_some(()));
+}
+
+#[test]
 fn a_backup_that_is_copied_over_a_running_server_stays_whole() {
     let mut source = Server::standalone("");
     let mut client = source.connect();
@@ -120,6 +140,66 @@ fn a_backup_that_is_copied_over_a_running_server_stays_whole() {
     assert!(fs::read(&copy).expect("reads") == fs::read(&log).expect("reads"));
     server.start();
     assert_eq!(server.connect().children("/").expect("listed").len(), 51);
+}
+
+/// A stopped server with these znodes.
+fn backup_with(paths: &[&str]) -> Server {
+    let mut source = Server::standalone("");
+    let mut client = source.connect();
+    paths.iter().for_each(|path| drop(client.create(path, "").expect("created")));
+    assert!(source.stop().success());
+    source
+}
+
+#[test]
+fn files_that_are_restored_before_a_restart_are_neither_undone_nor_mixed() {
+    let backup = backup_with(&["/restored"]);
+    for (waits_for_rescue, has_log_dir) in [(false, false), (true, false), (true, true)] {
+        let mut server = Server::new("");
+        let log_root = if has_log_dir { server.data_dir().with_extension("logs") } else { server.data_dir() };
+        server.configure(&format!("dataLogDir={}\n", log_root.display()));
+        server.start();
+        let mut client = server.connect();
+        (0..10).for_each(|number| drop(client.create(&format!("/old-{number}"), "").expect("created")));
+
+        let [snapshots, logs] = [server.data_dir(), log_root].map(|root| root.join("version-2"));
+        server.signal(Signal::STOP);
+        remove_all(contents(&snapshots).into_keys().collect());
+        contents(&logs).keys().for_each(|file| fs::remove_file(file).expect("removes"));
+        if waits_for_rescue {
+            server.signal(Signal::CONT);
+            wait_for_log(&server, "the files are complete again");
+            client.create("/after-the-rescue", "").expect("created");
+            server.signal(Signal::STOP);
+        }
+        for file in files(&backup, "") {
+            let name = file.file_name().expect("a name");
+            let dir = if name.to_string_lossy().starts_with("log.") { &logs } else { &snapshots };
+            fs::copy(&file, dir.join(name)).expect("copies");
+        }
+        server.signal(Signal::CONT);
+
+        assert_eq!(server.stop().code(), Some(16));
+        assert!(server.log().contains("version-2.saved."));
+        server.start();
+        let mut children = server.connect().children("/").expect("listed");
+        children.sort();
+        assert_eq!(children, ["restored", "zookeeper"]);
+    }
+}
+
+#[test]
+fn an_archived_snapshot_beside_the_servers_own_does_not_stop_its_rescue() {
+    let mut server = Server::standalone("");
+    let mut client = server.connect();
+    client.create("/kept", "").expect("created");
+    let snapshot = files(&server, "snapshot.").pop().expect("a snapshot");
+    fs::copy(&snapshot, snapshot.with_file_name("snapshot.00")).expect("copies");
+    remove_all(files(&server, "log."));
+    wait_for_log(&server, "the files are complete again");
+    assert!(server.stop().success());
+    server.start();
+    server.connect().get("/kept").expect("there");
 }
 
 #[test]
@@ -147,6 +227,36 @@ fn a_server_whose_directory_is_replaced_by_a_copy_and_deleted_saves_its_data_bes
     fs::rename(saved.expect("the log names the place").0, dir.join("version-2")).expect("moves");
     server.start();
     assert_eq!(server.connect().children("/").expect("listed").len(), 3);
+}
+
+#[test]
+fn members_whose_directories_are_exchanged_for_copies_serve_on_and_a_rolling_restart_loses_nothing() {
+    let mut ensemble = Ensemble::start(3, "");
+    let leader = ensemble.leader();
+    ensemble[leader].connect().create("/before", "").expect("created");
+    let sids: Vec<_> = ensemble.sids().collect();
+    for sid in &sids {
+        let (dir, copy) = (ensemble[*sid].data_dir(), ensemble[*sid].data_dir().with_extension("copy"));
+        ensemble[*sid].signal(Signal::STOP);
+        assert!(Command::new("cp").arg("-a").args([&dir, &copy]).status().expect("runs").success());
+        fs::rename(&dir, dir.with_extension("old")).and_then(|()| fs::rename(&copy, &dir)).expect("moves");
+        ensemble[*sid].signal(Signal::CONT);
+    }
+    // A standalone server with the same change shows when that has lasted long enough.
+    let mut alone = Server::standalone("");
+    fs::rename(alone.data_dir(), alone.data_dir().with_extension("old")).expect("moves");
+    assert_eq!(alone.wait_until_ended().code(), Some(16));
+
+    let leader = ensemble.leader();
+    ensemble[leader].connect().create("/after", "").expect("created");
+    let status = zkd(&["status", &ensemble[leader].client_address().to_string()]);
+    assert!(!status.status.success() && String::from_utf8_lossy(&status.stdout).contains("would not find its data"));
+    for sid in &sids {
+        assert_eq!(ensemble[*sid].stop().code(), Some(16));
+        ensemble[*sid].start();
+    }
+    let leader = ensemble.leader();
+    ensemble[leader].connect().get("/after").expect("there");
 }
 
 #[test]

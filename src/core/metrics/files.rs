@@ -14,6 +14,8 @@ pub struct FileMetrics {
     pub missing: Mutex<Option<String>>,
     /// How often that has happened.
     pub vanished: AtomicU64,
+    /// Why the file system has refused the last snapshot, unless for lack of space.
+    pub snapshot_failure: Mutex<Option<String>>,
     /// Why the configuration files are not up to date.
     pub unsaved: Mutex<Option<UnsavedMembers>>,
 }
@@ -47,7 +49,9 @@ impl FileMetrics {
     #[must_use]
     pub fn warnings(&self) -> Vec<Warning> {
         let missing = self.missing.lock().clone().map(|name| Warning::MissingFile { name });
-        missing.into_iter().chain(self.outdated_members().map(|reason| Warning::MembersUnsaved { reason })).collect()
+        let failed = self.snapshot_failure.lock().clone().map(|reason| Warning::SnapshotFailed { reason });
+        let unsaved = self.outdated_members().map(|reason| Warning::MembersUnsaved { reason });
+        [missing, failed, unsaved].into_iter().flatten().collect()
     }
 
     /// What does no harm yet.

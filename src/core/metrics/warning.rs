@@ -29,6 +29,7 @@ pub enum Warning {
     DiskHangs { directory: String },
     Displaced { reason: String },
     MissingFile { name: String },
+    SnapshotFailed { reason: String },
     MembersUnsaved { reason: String },
     CannotSaveMembers { reason: String },
     Repairing { reason: String },
@@ -116,10 +117,11 @@ impl Warning {
             Self::ShortOfInodes { free: 0 } => "has no free inodes on its disk: remove files, however small".into(),
             Self::ShortOfInodes { free } => format!("has only {free} free inodes on its disk"),
             Self::DiskHangs { directory } => format!("has a disk that does not respond: that of {directory}"),
-            Self::Displaced { reason } => format!("is about to stop, because {reason}"),
+            Self::Displaced { reason } => format!("would not find its data at its next start, because {reason}"),
             Self::MissingFile { name } => {
                 format!("has lost {name}, which its next start would need, and has not written a new snapshot yet")
             }
+            Self::SnapshotFailed { reason } => format!("could not write its last snapshot ({reason})"),
             Self::MembersUnsaved { reason } => {
                 format!("cannot save the current members, and would restart with the old ones ({reason})")
             }

@@ -112,7 +112,7 @@ impl Server {
         let election_port = ensemble_ports.as_ref().map(EnsemblePorts::election_port);
         let mut view = server_view(settings, started_at, &data, metrics, clock, &event_loop, tls_keys.all());
         view.info.admin_url = http_ports.admin_url();
-        let displaced = watch_disks(&data.disk, &view.disks)?;
+        let displaced = watch_disks(settings, &data.disk, &view.disks)?;
         announce(&view);
         watch_oracle(settings, &view.clock, &event_loop)?;
         let log_reports = log_reports(settings, &view, &data, &event_loop, &failure_sender);
@@ -245,7 +245,11 @@ fn with_whereabouts(reason: String, disk: &RealDisk, missing: Option<&str>) -> S
     match missing {
         Some(file) => format!("{reason}, and {file} is missing and could not be replaced"),
         None if refuges.is_empty() => reason,
-        None => format!("{reason}. That one was deleted, so its newest data are now in {}", refuges.join(" and ")),
+        None => format!(
+            "other data have taken the place of this server's files in {}, so its newest data are now in {}",
+            **disk.snapshot_dir(),
+            refuges.join(" and ")
+        ),
     }
 }
 
@@ -338,6 +342,9 @@ fn log_started(listening: ClientAddresses, took: Duration, settings: &ServerSett
     for at in [address, secure].into_iter().flatten() {
         let host = if at.ip().is_unspecified() { "0.0.0.0/0.0.0.0".to_owned() } else { format!("/{}", at.ip()) };
         tracing::info!("binding to port {host}:{}", at.port());
+    }
+    if settings.config.skip_acl {
+        tracing::warn!("skipACL is set, so every client can read and change every znode, whatever its ACL");
     }
     tracing::info!("ZooKeeper audit is {}.", if settings.config.audit { "enabled" } else { "disabled" });
 }

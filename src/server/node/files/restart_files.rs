@@ -16,7 +16,7 @@ use crate::wire::ids::{Epoch, Zxid};
 
 const LOG_TARGET: &str = "zkd::server::node::restart_files";
 
-const COMMITTED_FILE: &str = "committedZxid";
+pub(crate) const COMMITTED_FILE: &str = "committedZxid";
 /// `committedZxid` is written at most this often. It is only a lower bound, so it may be a little old.
 const WRITE_EVERY: Millis = Millis(100);
 

@@ -15,7 +15,7 @@ use crate::database::storage::disk::is_full;
 use crate::database::storage::snapshot::{SnapshotWriter, Trailer};
 use crate::database::storage::snapshot_files::SnapshotFile;
 use crate::database::tree::WalkProgress;
-use crate::disk::{BackgroundPace, BackgroundSpeed, PieceSize, RealDisk};
+use crate::disk::{BackgroundPace, BackgroundSpeed, PieceSize, RealDisk, is_out_of_space};
 use crate::events::Event;
 use crate::metrics::{BasicSummary, Counter, Metrics};
 use crate::replication::peer::{Input, SnapshotStart};
@@ -111,6 +111,7 @@ impl SnapshotTask {
         let began = Instant::now();
         match write() {
             Ok(bytes) => {
+                *self.metrics.files.snapshot_failure.lock() = None;
                 let ms = millis(began.elapsed());
                 self.metrics.sample(BasicSummary::snapshottime, ms);
                 Event::SnapshotWritten { zxid: start.zxid, bytes, ms }.report();
@@ -122,6 +123,10 @@ impl SnapshotTask {
             }
             // The log still has every txn. The peer begins the next snapshot after at most `snapCount` more.
             Err(error) => {
+                // A snapshot that the server has abandoned itself is no fault, and a full disk has warnings of its own.
+                if error.raw_os_error().is_some() && !is_out_of_space(&error) {
+                    *self.metrics.files.snapshot_failure.lock() = Some(error.to_string());
+                }
                 tracing::error!(
                     target: LOG_TARGET,
                     zxid = %start.zxid, %error,

@@ -1,7 +1,8 @@
 //! The thread that measures the data directories for all reports, and checks that the next start would find them.
 //!
 //! A server writes only into the directories that it has opened. If their paths come to lead elsewhere, it would go on
-//! acknowledging writes that its next start cannot find. So it stops.
+//! acknowledging writes that its next start cannot find. So a standalone server stops. A member goes on, and is reported: it can
+//! get those writes from a leader, but not if the same change on every host has stopped all members at once.
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -14,6 +15,7 @@ use crate::database::storage::log_files::LogFile;
 use crate::database::storage::snapshot_files::SnapshotFile;
 use crate::disk::{DataDirectory, DiskSpace, FileFacts, PathTarget, RealDisk};
 use crate::server::admin::{DiskFigures, ListedSnapshot, Listing, Measurement, Spaces};
+use crate::server::node::config::settings::ServerSettings;
 
 const LOG_TARGET: &str = "zkd::server::node::disk_watch";
 
@@ -24,8 +26,13 @@ const LISTING_INTERVAL: Duration = Duration::from_secs(60);
 const DISPLACED_MAX: Duration = Duration::from_secs(5);
 
 /// Measures once, and starts the thread. The result gets the reason if the server has to stop.
-pub(crate) fn watch_disks(disk: &Arc<RealDisk>, figures: &Arc<DiskFigures>) -> io::Result<oneshot::Receiver<String>> {
-    let mut watcher = DiskWatcher { disk: Arc::clone(disk), listed: Instant::now(), displaced: None };
+pub(crate) fn watch_disks(
+    settings: &ServerSettings,
+    disk: &Arc<RealDisk>,
+    figures: &Arc<DiskFigures>,
+) -> io::Result<oneshot::Receiver<String>> {
+    let is_standalone = settings.ensemble.is_none();
+    let mut watcher = DiskWatcher { disk: Arc::clone(disk), is_standalone, listed: Instant::now(), displaced: None };
     watcher.measure(figures, true);
     let (stop, must_stop) = oneshot::channel();
     let figures = Arc::downgrade(figures);
@@ -35,6 +42,7 @@ pub(crate) fn watch_disks(disk: &Arc<RealDisk>, figures: &Arc<DiskFigures>) -> i
 
 struct DiskWatcher {
     disk: Arc<RealDisk>,
+    is_standalone: bool,
     listed: Instant,
     displaced: Option<Displacement>,
 }
@@ -64,6 +72,7 @@ impl DiskWatcher {
 
     fn reason_to_stop(&self) -> Option<String> {
         let lasting = self.displaced.as_ref().filter(|found| found.confirmed - found.since >= DISPLACED_MAX);
+        let lasting = lasting.filter(|_| self.is_standalone);
         self.disk.log_dir().overwritten_log().or_else(|| Some(lasting?.reason.clone()))
     }
 
@@ -108,8 +117,8 @@ impl DiskWatcher {
             tracing::warn!(
                 target: LOG_TARGET,
                 reason,
-                "a data directory was moved, unmounted or mounted over; this server goes on writing to its own files, and \
-                 stops unless that is undone within 5 s"
+                "a data directory was moved, unmounted or mounted over; this server goes on writing to its own files, which \
+                 its next start would not find. A standalone server stops unless that is undone within 5 s"
             );
         }
         let since = self.displaced.as_ref().map_or(now, |found| found.since);
