@@ -280,7 +280,8 @@ impl Site {
             site.install_volume(host, copies[host].take().expect("a copy for each host"));
             site.groups[group].owed.clear();
         });
-        self.require_service(group, Some(Meaning::EntriesAreRight));
+        let meaning = if has_one_source { Meaning::EntriesAreRight } else { Meaning::CopiesDiffer };
+        self.require_service(group, Some(meaning));
     }
 
     /// Makes some members an ensemble of their own. A careful operator takes the observers.

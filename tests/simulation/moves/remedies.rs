@@ -33,6 +33,8 @@ const REMEDIES_MAX: usize = 12;
 pub(super) enum Meaning {
     EntriesAreRight,
     EntriesAreOutdated,
+    /// The entries are right, and the data are copies of several members, which may end at different txns.
+    CopiesDiffer,
 }
 
 /// The words of the command in a message that begins with `program`.
@@ -90,6 +92,12 @@ impl Site {
         if let Some(meaning) = meaning
             && !self.wait_until(PATIENCE, |site| site.all_serve(&members))
         {
+            // A majority with the older copies may have elected first. A member with a newer one keeps it, and says what to do.
+            if meaning == Meaning::CopiesDiffer {
+                for _ in &members {
+                    self.resynchronise_diverged(&members);
+                }
+            }
             self.answer_doubt(group, meaning);
         }
         let owed = self.groups[group].owed.clone();
@@ -140,8 +148,8 @@ impl Site {
             if self.wait_until(PATIENCE, |site| site.all_serve(members)) {
                 return;
             }
-            if !self.resynchronise_diverged(members) {
-                self.answer_doubt(group, Meaning::EntriesAreRight);
+            if !self.resynchronise_diverged(members) && !self.answer_doubt(group, Meaning::EntriesAreRight) {
+                self.restart_those_that_wait(members);
             }
         }
         panic!("[service] the operator has done what the servers say, but {}", self.describe(members));
@@ -163,24 +171,33 @@ impl Site {
         true
     }
 
-    /// Runs the command that a member prints for this meaning, if one does.
-    fn answer_doubt(&mut self, group: usize, meaning: Meaning) {
+    /// Empty members wait for one whose data the operator has given up since. They say that a restart ends this.
+    fn restart_those_that_wait(&mut self, members: &[HostId]) {
+        let mut waiting = members.to_vec();
+        waiting.retain(|host| self.complaint(*host).contains("stop that member and restart this server"));
+        waiting.iter().for_each(|host| self.kill(*host));
+        self.start_each(&waiting);
+    }
+
+    /// Runs the command that a member prints for this meaning. Returns whether one does.
+    fn answer_doubt(&mut self, group: usize, meaning: Meaning) -> bool {
         let program = match meaning {
-            Meaning::EntriesAreRight => "zkd recover --config",
+            Meaning::EntriesAreRight | Meaning::CopiesDiffer => "zkd recover --config",
             Meaning::EntriesAreOutdated => "sed",
         };
         let members = self.members_of(group);
         let printed = members.iter().find_map(|host| Some((*host, command_in(&self.complaint(*host), program)?)));
-        let Some((host, words)) = printed else { return };
+        let Some((host, words)) = printed else { return false };
         self.say(|site| format!("{} runs {}", site.name(host), words.join(" ")));
         self.counts.commands += 1;
-        let stopped = if meaning == Meaning::EntriesAreRight { members } else { vec![host] };
+        let stopped = if meaning == Meaning::EntriesAreOutdated { vec![host] } else { members };
         stopped.iter().for_each(|host| self.kill(*host));
         match meaning {
-            Meaning::EntriesAreRight => self.recover(group, host, &words),
+            Meaning::EntriesAreRight | Meaning::CopiesDiffer => self.recover(group, host, &words),
             Meaning::EntriesAreOutdated => self.sed(host, &words),
         }
         self.start_each(&stopped);
+        true
     }
 
     /// The two expressions that the printed `sed` has: append a line, and delete the entries.
