@@ -9,6 +9,7 @@ use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_sig
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::certificate_path::{self, CertificateFault, ShownBy, TrustAnchors};
 use super::handshake_errors::refuse;
@@ -19,6 +20,8 @@ pub(super) struct CertificateVerifier {
     anchors: TrustAnchors,
     /// The subjects of the trusted certificates. They help a client to choose its certificate.
     hints: Vec<DistinguishedName>,
+    /// Whether a trusted certificate is signed with SHA-1.
+    has_sha1_anchor: bool,
     /// Whether a client must present a certificate.
     mandatory: bool,
     algorithms: WebPkiSupportedAlgorithms,
@@ -37,10 +40,11 @@ impl CertificateVerifier {
         if certificates.is_empty() {
             return Err("it contains no certificate".to_owned());
         }
+        let has_sha1_anchor = certificates.iter().any(|certificate| is_signed_with_sha1(certificate));
         let anchors = TrustAnchors::new(certificates)
             .map_err(|position| format!("it contains an invalid certificate: number {position} is not X.509"))?;
         let hints = anchors.subjects().map(DistinguishedName::from).collect();
-        Ok(Self { anchors, hints, mandatory, algorithms: provider.signature_verification_algorithms })
+        Ok(Self { anchors, hints, has_sha1_anchor, mandatory, algorithms: provider.signature_verification_algorithms })
     }
 
     /// The trust path of a chain: it begins with the end-entity certificate, each is signed by the next, and the last is in the
@@ -98,12 +102,21 @@ impl CertificateVerifier {
     }
 
     /// Java withholds a chain that has any signature which is not announced, even a root's own, which nobody checks. So SHA-1 is
-    /// announced, as the last choice. No such signature is accepted.
+    /// announced if a root needs it, although no such signature is accepted. Otherwise Java might choose an old key over a new one.
     fn announced_schemes(&self) -> Vec<SignatureScheme> {
         let mut schemes = self.algorithms.supported_schemes();
-        schemes.extend([SignatureScheme::ECDSA_SHA1_Legacy, SignatureScheme::RSA_PKCS1_SHA1]);
+        if self.has_sha1_anchor {
+            schemes.extend([SignatureScheme::ECDSA_SHA1_Legacy, SignatureScheme::RSA_PKCS1_SHA1]);
+        }
         schemes
     }
+}
+
+fn is_signed_with_sha1(certificate: &[u8]) -> bool {
+    const WITH_RSA: &str = "1.2.840.113549.1.1.5";
+    const WITH_ECDSA: &str = "1.2.840.10045.4.1";
+    let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return false };
+    matches!(certificate.signature_algorithm.algorithm.to_id_string().as_str(), WITH_RSA | WITH_ECDSA)
 }
 
 impl ClientCertVerifier for CertificateVerifier {
