@@ -319,7 +319,7 @@ pub fn recover(
     if let Some(error) = log.altered_tail.take().filter(|_| !marker) {
         return Err(error.into());
     }
-    let mut is_lost = has_lost_txns(disk, options, marker, log.last, &mut notes)?;
+    let mut is_lost = has_lost_txns(disk, options, marker, &log, &mut notes)?;
     // A standalone server logs the sessions of clients that only read.
     let is_empty = log.last == Zxid::ZERO || log.last.epoch() == 0 && target.is_untouched();
     let needs_permission = is_empty && options.is_ensemble_member && !options.autocreate;
@@ -359,9 +359,10 @@ fn has_lost_txns(
     disk: &dyn Disk,
     options: &RecoveryOptions,
     marker: bool,
-    found: Zxid,
+    log: &Replayed,
     notes: &mut Vec<RecoveryNote>,
 ) -> Result<bool, RecoveryError> {
+    let found = log.last;
     let recorded = read_last_logged(disk)?;
     if recorded.damaged {
         notes.push(RecoveryNote::LastLoggedDamaged);
@@ -373,6 +374,8 @@ fn has_lost_txns(
     };
     // Files are missing, unless they were created while the directory was being copied.
     let lacks_files = logged.is_some() && !is_copy || list_logs(disk)?.is_empty();
+    // A crash does not damage a record that was flushed. Apache does not start with it either.
+    let has_damage = flushed.is_some() && log.tail.as_ref().is_some_and(|tail| tail.kind == TailKind::BadRecord);
     // Of two records from the same epoch, this takes the one that names the directory.
     let Some(last) = flushed.into_iter().chain(logged).max_by_key(|last| last.epoch) else { return Ok(false) };
     // If an Apache server has truncated the log, it has also written a snapshot.
@@ -381,7 +384,7 @@ fn has_lost_txns(
         return Ok(false);
     }
     let missing = MissingTxns { last, found: found.max(Zxid::ZERO) };
-    if marker || !options.is_ensemble_member && !lacks_files {
+    if marker || !options.is_ensemble_member && !lacks_files && !has_damage {
         remove_last_logged(disk)?;
         notes.push(if marker { RecoveryNote::LossAccepted(missing) } else { RecoveryNote::EndMissing(missing) });
         return Ok(false);

@@ -467,6 +467,19 @@ fn another_txn_under_an_earlier_zxid_is_damage() {
 }
 
 #[test]
+fn a_garbled_last_txn_is_cut_off_only_if_it_may_not_have_been_flushed() {
+    for (flushed, starts) in [(1, true), (2, false)] {
+        let disk = MemoryDisk::new();
+        snapshot(&disk, 0);
+        let name = log(&disk, &[1, 2]);
+        write_flushed(&disk, Zxid(flushed)).expect("memory");
+        let end = HEADER_LENGTH + 2 * record(1).len();
+        disk.edit(Dir::Logs, &name, |bytes| bytes[end - 9..end - 2].fill(7)).expect("a log");
+        assert_eq!(default_run(&disk).1.is_ok(), starts, "flushed up to {flushed}");
+    }
+}
+
+#[test]
 fn a_zeroed_end_of_the_log_is_noticed_wherever_it_begins() {
     let intact = MemoryDisk::new();
     snapshot(&intact, 0);
