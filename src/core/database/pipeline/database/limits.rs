@@ -116,11 +116,9 @@ impl Database {
         let watchers = self.watchers.lock();
         let bytes = watchers.table.memory_bytes();
         self.excess_watch_bytes.store(bytes.saturating_sub(share), Relaxed);
-        let mut tolerated = (share / 4).saturating_mul(5);
-        // A cache of existing znodes would set its watches again, and be disconnected for ever. So it may use what is free.
-        if !watchers.table.has_leak() {
-            tolerated = tolerated.max(self.limits.watches.with_all_spare(self.tree.held_bytes()));
-        }
+        // Leaks are refused at the share. A cache would set its watches again and be disconnected for ever, so it may use what is free.
+        let with_spare = self.limits.watches.with_all_spare(self.tree.held_bytes());
+        let tolerated = with_spare.max((share / 4).saturating_mul(5));
         if bytes <= tolerated {
             return false;
         }

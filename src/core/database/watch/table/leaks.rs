@@ -28,16 +28,10 @@ impl WatchTable {
         });
     }
 
-    /// Whether watches on absent znodes take so much memory that they are to blame for a shortage.
-    #[must_use]
-    pub fn has_leak(&self) -> bool {
-        self.absent_bytes as u64 >= self.memory_bytes() / BLAMED_DIVISOR
-    }
-
     /// The watcher that is most to blame for a shortage of memory, and the bytes that it is blamed for.
     #[must_use]
     pub fn worst_holder(&self) -> Option<(WatcherId, usize)> {
-        let has_leak = self.has_leak();
+        let has_leak = self.absent_bytes as u64 >= self.memory_bytes() / BLAMED_DIVISOR;
         let blamed = self.holdings.iter().map(|holding| if has_leak { holding.absent_bytes } else { holding.bytes });
         (0..).map(WatcherId).zip(blamed).filter(|(_, bytes)| *bytes > 0).max_by_key(|(_, bytes)| *bytes)
     }
