@@ -32,7 +32,7 @@ pub struct DataDirectory {
     /// The snapshots and logs that were there at the start, or that this process has written. The logs of earlier processes have
     /// no stamp.
     own_files: Mutex<BTreeMap<String, Option<FileStamp>>>,
-    /// Held from when a snapshot gets its name until it is in `own_files`.
+    /// Held from when a file gets its name until it is in `own_files`.
     publishing: Mutex<()>,
     /// The last log that this process has begun.
     newest_log: Mutex<Option<(String, LogOrigin)>>,
@@ -73,7 +73,7 @@ pub enum Writer {
     /// That includes the snapshots that were there at the start.
     ThisServer,
     /// It has put the file there since the start, or has changed it.
-    AnotherProgram,
+    AnotherProgram(FileStamp),
     /// The file cannot be read, or is a log that was there at the start.
     Unknown,
 }
@@ -196,20 +196,25 @@ impl DataDirectory {
     /// [`refuge`](Self::refuge), and so does all that it writes from now on. `views` are the values that stand for this directory:
     /// two, if it has both snapshots and logs.
     pub(super) fn give_way(&self, views: &[&Self], records: &[&str]) -> io::Result<()> {
+        let _publishing: Vec<_> = views.iter().map(|view| view.publishing.lock()).collect();
+        let mut own = self.files.names()?;
+        own.retain(|name| views.iter().any(|view| view.compare(name) == Writer::ThisServer));
+        let left = self.files.subdirectory(".")?;
         let refuge = self.create_refuge()?;
-        for name in self.files.names()? {
-            let is_own = views.iter().any(|view| view.writer_of(&name) == Writer::ThisServer);
-            if is_own || is_unfinished_file(&name) || records.contains(&name.as_str()) {
-                match self.files.move_to(&name, &refuge) {
-                    // It has been finished or purged meanwhile.
+        self.continue_in(&refuge)?;
+        for name in left.names()? {
+            if own.contains(&name) || is_unfinished_file(&name) || records.contains(&name.as_str()) {
+                match left.move_to(&name, &refuge) {
+                    // `version-2` is a mount point. The refuge gets a new snapshot from memory.
+                    Err(error) if error.kind() == ErrorKind::CrossesDevices => left.remove(&name)?,
+                    // It has been purged meanwhile.
                     Err(error) if error.kind() == ErrorKind::NotFound => {}
                     moved => moved?,
                 }
             }
         }
         refuge.sync()?;
-        self.files.sync()?;
-        self.continue_in(&refuge)
+        left.sync()
     }
 
     fn create_refuge(&self) -> io::Result<Directory> {
@@ -227,14 +232,23 @@ impl DataDirectory {
 
     /// Who has written a snapshot or log.
     pub(super) fn writer_of(&self, name: &str) -> Writer {
-        // While this is held, no snapshot of this server has a name and no stamp yet.
         let _publishing = self.publishing.lock();
+        self.compare(name)
+    }
+
+    fn compare(&self, name: &str) -> Writer {
         let Ok(found) = FileStamp::of(&self.files, name) else { return Writer::Unknown };
         match self.own_files.lock().get(name) {
             Some(Some(own)) if *own == found => Writer::ThisServer,
             Some(None) => Writer::Unknown,
-            Some(Some(_)) | None => Writer::AnotherProgram,
+            Some(Some(_)) | None => Writer::AnotherProgram(found),
         }
+    }
+
+    /// The stamps of the files that this server takes for its own. Some may be gone.
+    #[must_use]
+    pub fn own_stamps(&self) -> Vec<FileStamp> {
+        self.own_files.lock().values().flatten().copied().collect()
     }
 
     /// Where the files are if they are not at the path, because other data have taken their place.
@@ -245,6 +259,7 @@ impl DataDirectory {
 
     /// Runs `publish`, which gives a new snapshot or log its name, unless that would replace a file of somebody else.
     pub(super) fn publish_as<T>(&self, name: &str, publish: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let _publishing = self.publishing.lock();
         let is_own = self.own_files.lock().contains_key(name);
         if !is_own && self.files.entry_facts(name).is_ok() {
             let why = format!("another program has put {} there since the start", self.files.describe(name));
@@ -255,12 +270,6 @@ impl DataDirectory {
         let stamp = FileStamp::of(&self.files, name).ok();
         self.own_files.lock().insert(name.to_owned(), stamp);
         published
-    }
-
-    /// [`publish_as`](Self::publish_as) for a snapshot.
-    pub(super) fn publish_snapshot<T>(&self, name: &str, publish: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let _publishing = self.publishing.lock();
-        self.publish_as(name, publish)
     }
 
     /// Forgets the names of files that are gone, whoever has removed them.

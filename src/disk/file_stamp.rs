@@ -10,7 +10,7 @@ use crate::database::storage::txn_log::LogOrigin;
 
 /// It stays the same while the server appends to a log. It changes if the file is replaced, or overwritten as by `cp`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct FileStamp {
+pub struct FileStamp {
     identity: u64,
     content: Content,
 }

@@ -41,6 +41,7 @@ pub use direct_io::PieceSize;
 pub(crate) use directory::sync_dir;
 pub use directory::{Directory, FileFacts};
 pub use disk_usage::DiskUsage;
+pub use file_stamp::FileStamp;
 pub(crate) use gradual_removal::{FreeingPace, free_at_once, is_freeing, remove_gradually, wait_until_freed};
 pub use load_database::{load_database, load_database_timed, load_database_until};
 pub use loader_threads::LoaderThreads;

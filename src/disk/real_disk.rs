@@ -127,14 +127,14 @@ impl RealDisk {
         self.logs.restore()
     }
 
-    /// Who has written each of the complete snapshots.
+    /// The complete snapshots, and who has written them.
     ///
     /// # Errors
     /// If the directory cannot be listed.
-    pub fn snapshot_writers(&self) -> io::Result<Vec<Writer>> {
+    pub fn snapshot_writers(&self) -> io::Result<Vec<(Writer, SnapshotFile)>> {
         let mut snapshots = list_snapshots(self)?;
         snapshots.retain(|file| looks_complete(self, file).unwrap_or(true));
-        Ok(snapshots.iter().map(|file| self.snapshots.writer_of(&file.name)).collect())
+        Ok(snapshots.into_iter().map(|file| (self.snapshots.writer_of(&file.name), file)).collect())
     }
 
     /// Leaves both `version-2` directories to the data that somebody has put there, and continues beside them. The files
@@ -213,7 +213,7 @@ impl RealDisk {
         let mut write = || {
             let mut file = NewFile::create_in_pieces(&self.snapshots, name, piece_size)?;
             fill(&mut SpendingWriter { out: &mut file, loan: &mut loan })?;
-            self.snapshots.publish_snapshot(name, || file.finish())
+            self.snapshots.publish_as(name, || file.finish())
         };
         write().inspect_err(|_| loan.repay())
     }

@@ -160,6 +160,7 @@ impl ElectionPort {
         let addresses = self.shared.listen_addresses.borrow().join(", ");
         let reason = format!(
             "this server's entry now has {addresses}, which is not on this host. If another host has replaced it, wipe this one. \
+             If it is the replacement, run `zkd member replace`, and then start it with new files. \
              If other servers reach it at an address that it does not have, set quorumListenOnAllIPs=true"
         );
         io::Error::new(io::ErrorKind::AddrNotAvailable, reason)

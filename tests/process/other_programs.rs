@@ -189,17 +189,30 @@ fn files_that_are_restored_before_a_restart_are_neither_undone_nor_mixed() {
 }
 
 #[test]
-fn an_archived_snapshot_beside_the_servers_own_does_not_stop_its_rescue() {
-    let mut server = Server::standalone("");
-    let mut client = server.connect();
-    client.create("/kept", "").expect("created");
-    let snapshot = files(&server, "snapshot.").pop().expect("a snapshot");
-    fs::copy(&snapshot, snapshot.with_file_name("snapshot.00")).expect("copies");
-    remove_all(files(&server, "log."));
-    wait_for_log(&server, "the files are complete again");
-    assert!(server.stop().success());
-    server.start();
-    server.connect().get("/kept").expect("there");
+fn files_that_are_put_back_or_compressed_are_no_restore() {
+    for (removal, later) in [
+        ("cp snapshot.* .. && rm snapshot.*", "cp ../snapshot.* ."),
+        ("mv snapshot.* log.* ..", "mv ../snapshot.* ../log.* ."),
+        ("rm snapshot.* log.*", "gzip snapshot.*"),
+    ] {
+        let mut server = Server::standalone("");
+        let mut client = server.connect();
+        let run = |script: &str| {
+            server.signal(Signal::STOP);
+            let status =
+                Command::new("sh").args(["-c", script]).current_dir(server.data_dir().join("version-2")).status();
+            server.signal(Signal::CONT);
+            assert!(status.expect("runs").success());
+        };
+        client.create("/before", "").expect("created");
+        run(removal);
+        wait_for_log(&server, "the files are complete again");
+        client.create("/after", "").expect("created");
+        run(later);
+        assert!(server.stop().success(), "{later}");
+        server.start();
+        assert_eq!(server.connect().children("/").expect("listed").len(), 3, "{later}");
+    }
 }
 
 #[test]

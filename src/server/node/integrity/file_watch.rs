@@ -16,18 +16,16 @@ use tokio::time::timeout;
 
 use super::kept_files::KeptFiles;
 use super::needed_files::{MissingFile, NeededFiles};
+use super::restore_watch::RestoreWatch;
 use crate::database::storage::epochs::EpochFile;
-use crate::database::storage::flushed_zxid::FLUSHED_FILE;
-use crate::database::storage::last_logged::LAST_LOGGED_FILE;
 use crate::database::storage::suspect_tree;
-use crate::disk::{RealDisk, Writer};
+use crate::disk::RealDisk;
 use crate::metrics::Metrics;
 use crate::replication::peer::QuorumPeer;
 use crate::replication::zab::EnsembleRecord;
 use crate::server::node::config::settings::ServerSettings;
 use crate::server::node::event_loop::EventLoopHandle;
 use crate::server::node::files::member_files::MemberFiles;
-use crate::server::node::files::restart_files::COMMITTED_FILE;
 use crate::server::node::recovery::server_data::ServerData;
 use crate::wire::ids::Zxid;
 
@@ -77,7 +75,7 @@ impl FileWatch {
             kept: Arc::clone(&data.kept),
             attempts: 0,
             last_attempt: Instant::now(),
-            was_wiped: false,
+            restore_watch: RestoreWatch::new(data.snapshots.compression),
         };
         let (requests, asked) = channel();
         thread::Builder::new().name("file-watch".to_owned()).spawn(move || watcher.run(&asked))?;
@@ -106,8 +104,7 @@ struct FileWatcher {
     attempts: u32,
     /// When the last of those snapshots was begun.
     last_attempt: Instant,
-    /// Whether another program has ever removed all of this server's snapshots.
-    was_wiped: bool,
+    restore_watch: RestoreWatch,
 }
 
 impl FileWatcher {
@@ -148,7 +145,7 @@ impl FileWatcher {
                 return false;
             }
         }
-        if let Err(error) = self.give_way_to_restored_files() {
+        if let Err(error) = self.restore_watch.check(&self.disk, &self.needed) {
             tracing::debug!(target: LOG_TARGET, %error, "cannot check for restored files, or give way to them");
         }
         // The files are now those of another database, and the server stops.
@@ -174,24 +171,6 @@ impl FileWatcher {
                 false
             }
         }
-    }
-
-    /// People restore by replacing the files and then restarting, which works with Apache. What this server writes after the
-    /// removal would undo such a restore, or be mixed with it.
-    fn give_way_to_restored_files(&mut self) -> io::Result<()> {
-        if self.disk.snapshot_dir().refuge().is_some() {
-            return Ok(());
-        }
-        if !self.was_wiped && self.needed.find_missing(&*self.disk)?.is_none() {
-            return Ok(());
-        }
-        let writers = self.disk.snapshot_writers()?;
-        self.was_wiped |= writers.iter().all(|writer| *writer == Writer::AnotherProgram);
-        if self.was_wiped && writers.contains(&Writer::AnotherProgram) {
-            // These may tell how far this server's log has reached, and the next start would miss those txns.
-            self.disk.give_way(&[COMMITTED_FILE, FLUSHED_FILE, LAST_LOGGED_FILE])?;
-        }
-        Ok(())
     }
 
     /// Takes the operator's answer to a tree that has failed its digests. Until then, its file is written again if it is removed.

@@ -7,4 +7,5 @@ pub(super) mod disk_watch;
 pub(super) mod file_watch;
 pub(super) mod kept_files;
 pub(super) mod needed_files;
+mod restore_watch;
 pub(super) mod scrubber;

@@ -82,6 +82,12 @@ impl NeededFiles {
         self.update(disk, &mut self.known.lock())
     }
 
+    /// Whether the newest log that [`Self::find_missing`] has known is still there.
+    pub(crate) fn has_newest_log(&self, disk: &dyn Disk) -> bool {
+        let known = self.known.lock();
+        known.logs.last_key_value().is_some_and(|(first, identity)| is_intact(disk, &LogFile::new(*first), *identity))
+    }
+
     /// A start stumbles over an emptied log that was written on, even if it needs none of its txns.
     pub(crate) fn remove_emptied_logs(&self, disk: &dyn Disk) {
         let mut known = self.known.lock();
