@@ -94,17 +94,18 @@ fn a_missing_log_file_between_others_is_an_error_that_names_the_gap() {
 }
 
 #[test]
-fn a_damaged_last_txn_is_removed_from_the_last_file_and_an_error_in_an_earlier_one() {
+fn a_damaged_last_txn_is_removed_only_on_request_and_is_an_error_in_an_earlier_file() {
     let sample = Sample::named("393-alltxns");
     let flip_in_last = |bytes: &mut Vec<u8>| {
         let end = bytes.iter().rposition(|b| *b != 0).expect("records");
         bytes[end - 20] ^= 1;
     };
     sample.disk.edit(Dir::Logs, LOG, flip_in_last).expect("a log");
-    let (_, recovered) = sample.recover();
-    let recovered = recovered.expect("never acknowledged");
+    assert!(sample.recover().1.is_err(), "it may have been acknowledged");
+    sample.disk.put(Dir::DataRoot, "initialize", "");
+    let recovered = sample.recover().1.expect("the operator gives it up");
     assert_eq!(recovered.last_zxid, Zxid::new(1, 0x36));
-    assert!(matches!(&recovered.notes[..], [RecoveryNote::TailCut(_)]));
+    assert!(matches!(&recovered.notes[..], [RecoveryNote::MarkerFound, RecoveryNote::TailCut(_)]));
 
     let sample = Sample::named("393-fuzzy-snapshot");
     sample.disk.edit(Dir::Logs, "log.1000004b5", flip_in_last).expect("a log");

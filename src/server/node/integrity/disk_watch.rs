@@ -71,9 +71,12 @@ impl DiskWatcher {
     }
 
     fn reason_to_stop(&self) -> Option<String> {
+        let overwritten = self.disk.log_dir().overwritten_log();
+        if overwritten.is_some() || !self.is_standalone {
+            return overwritten;
+        }
         let lasting = self.displaced.as_ref().filter(|found| found.confirmed - found.since >= DISPLACED_MAX);
-        let lasting = lasting.filter(|_| self.is_standalone);
-        self.disk.log_dir().overwritten_log().or_else(|| Some(lasting?.reason.clone()))
+        lasting.map(|found| found.reason.clone())
     }
 
     fn measure(&mut self, figures: &DiskFigures, lists: bool) {
