@@ -177,6 +177,21 @@ impl World {
         process.kill().expect("a child");
         self.steps.push(format!("{backup:?}: {}", process.wait().expect("a child")));
         self.latest.push(self.tree.clone());
+        self.delete_unfinished_backups();
+    }
+
+    /// A run that is killed between its snapshot and its manifest leaves a folder which might be a damaged backup. The commands
+    /// name it, and only an operator may delete it.
+    fn delete_unfinished_backups(&mut self) {
+        let listed = self.run(&["backup", "list", text(&self.location())]);
+        for line in String::from_utf8_lossy(&listed.stderr).lines() {
+            let Some((_, remedy)) = line.split_once("(delete ") else { continue };
+            let (folder, _) = remedy.split_once(" if you do not need it").expect("a folder");
+            assert!(!Path::new(folder).join("manifest.json").exists(), "a kill has damaged a finished backup");
+            // Meanwhile a restore must still be right, or refuse.
+            self.restores(&[], &self.latest.clone());
+            fs::remove_dir_all(folder).expect("removed");
+        }
     }
 
     fn must_be_refused(&mut self, admin: &str) {
@@ -251,7 +266,8 @@ impl World {
             restored(&target, expected);
         } else {
             let said = String::from_utf8_lossy(&output.stderr);
-            assert!(said.contains("The backups can restore") || said.contains("has no deletion"), "{said}");
+            let reasons = ["The backups can restore", "has no deletion", "may be the newest"];
+            assert!(reasons.iter().any(|reason| said.contains(reason)), "{said}");
         }
         output.status.success()
     }
