@@ -2,8 +2,9 @@
 
     tests/system/run storage/moved_directories.py --zkd target/release/zkd [--only PART]        (as root: it mounts)
 
-Under a server that takes writes, dataDir or dataLogDir is exchanged, renamed, mounted over or unmounted. The server must stop,
-leave the other directory as it was, and have every acknowledged write in its own. What only looks like that must not stop it,
+Under a server that takes writes, dataDir or dataLogDir is exchanged, renamed, mounted over or unmounted. A standalone server must
+stop, and a member serve on until it is stopped. Both must leave the other directory as it was, and have every acknowledged
+write in their own. What only looks like that must not stop it,
 and a volume that hangs must not silence its reports.
 """
 import contextlib
@@ -137,6 +138,10 @@ def check_displaced(binary: str, other_data: Path, displace: Callable[[Place], I
         server.wait_until_serving()
         with writing(server.port) as names:
             untouched, written = next(steps), len(names)
+            if size > 1:
+                # These writes take longer than a standalone server would go on.
+                wait_until(lambda: len(names) > written + 150, f"{what}: the member does not serve on")
+                server.process.terminate()
             wait_until(lambda: server.process.poll() is not None, f"{what}: the server does not stop")
         assert server.process.returncode == DISPLACED_STATUS, f"{what}: status {server.process.returncode}"
         # A purge on another thread may still log a line while the process exits.
