@@ -122,8 +122,8 @@ impl Warning {
                 format!("has lost {name}, which its next start would need, and has not written a new snapshot yet")
             }
             Self::SnapshotFailed { reason } => {
- format!("could not write its last snapshot ({reason}): correct that, and run the admin command snapshot")
- }
+                format!("could not write its last snapshot ({reason}): correct that, and run the admin command snapshot")
+            }
             Self::MembersUnsaved { reason } => {
                 format!("cannot save the current members, and would restart with the old ones ({reason})")
             }

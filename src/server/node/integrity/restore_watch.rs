@@ -57,6 +57,11 @@ impl RestoreWatch {
 }
 
 fn is_wiped(disk: &RealDisk, needed: &NeededFiles) -> io::Result<bool> {
+    // The usual case needs no listing of the directories.
+    if needed.has_newest_log(disk) {
+        return Ok(false);
+    }
+    // That log may just have been purged. The listing learns of newer ones.
     if needed.find_missing(disk)?.is_none() || needed.has_newest_log(disk) {
         return Ok(false);
     }
