@@ -5,9 +5,9 @@ mod certificates;
 
 use libfuzzer_sys::fuzz_target;
 use rustls::pki_types::CertificateDer;
-use zkd::config::ClientIdentity;
-use zkd::security::tls::inspection::check_chain;
-use zkd::wire::text::is_harmful;
+use zkd_core::config::ClientIdentity;
+use zkd_core::wire::text::is_harmful;
+use zkd_io::security::tls::inspection::check_chain;
 
 use self::certificates::{ALGORITHMS, NOW_S, parts};
 

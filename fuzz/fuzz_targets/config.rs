@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::config::Config;
+use zkd_core::config::Config;
 
 fuzz_target!(|text: &str| {
     let _ = Config::parse("zoo.cfg", text, &[]);

@@ -4,7 +4,7 @@
 mod certificates;
 
 use libfuzzer_sys::fuzz_target;
-use zkd::security::tls::inspection::revocation_by_list;
+use zkd_io::security::tls::inspection::revocation_by_list;
 
 use self::certificates::{ALGORITHMS, NOW_S, parts};
 

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use zkd::replication::zab::{Ensemble, Hello, Notification};
+use zkd_core::replication::zab::{Ensemble, Hello, Notification};
 
 fuzz_target!(|data: &[u8]| {
     let hello = Hello::decode(data);
@@ -35,6 +35,6 @@ fuzz_target!(|data: &[u8]| {
     }
 });
 
-fn hello_of(length: usize, hello: &Hello) -> Result<Option<(usize, Hello)>, zkd::replication::zab::HelloError> {
+fn hello_of(length: usize, hello: &Hello) -> Result<Option<(usize, Hello)>, zkd_core::replication::zab::HelloError> {
     Ok(Some((length, hello.clone())))
 }

@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::replication::zab::Ensemble;
+use zkd_core::replication::zab::Ensemble;
 
 fuzz_target!(|input: (u64, &str)| {
     let (side, text) = input;

@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::tools::transfer::check_export;
+use zkd_tools::transfer::check_export;
 
 fuzz_target!(|data: &[u8]| {
     let _ = check_export(data);

@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::wire::proto::{ConnectRequest, ConnectResponse, KeeperHandshake, ReplyHeader, RequestHeader};
+use zkd_core::wire::proto::{ConnectRequest, ConnectResponse, KeeperHandshake, ReplyHeader, RequestHeader};
 
 fuzz_target!(|data: &[u8]| {
     if let Ok((rest, request)) = ConnectRequest::decode(data) {

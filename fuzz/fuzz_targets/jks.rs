@@ -3,7 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use sha1::{Digest, Sha1};
-use zkd::security::Tls;
+use zkd_io::security::tls::Tls;
 
 /// As in scripts/lib/fuzz-seeds-stores.
 const PASSWORD: &str = "secret";

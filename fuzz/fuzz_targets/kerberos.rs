@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use libfuzzer_sys::fuzz_target;
-use zkd::wire::kerberos::{
+use zkd_core::wire::kerberos::{
     Acceptor, ConfFile, CredentialCache, Initiator, Keytab, KeytabLogin, Krb5Conf, Proof, ReplayCache, ServiceTicket,
     TicketRequest, Wanted,
 };

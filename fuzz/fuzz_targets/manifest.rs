@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::tools::backup::store::Manifest;
+use zkd_tools::backup::store::Manifest;
 
 /// A valid manifest up to the end of its snapshot. Random bytes would rarely get this far.
 const START: &[u8] =

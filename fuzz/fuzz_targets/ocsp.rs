@@ -4,7 +4,7 @@
 mod certificates;
 
 use libfuzzer_sys::fuzz_target;
-use zkd::security::tls::inspection::revocation_by_response;
+use zkd_io::security::tls::inspection::revocation_by_response;
 
 use self::certificates::{ALGORITHMS, NOW_S, parts};
 

@@ -4,8 +4,8 @@
 
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
-use zkd::database::tree::TreeOptions;
-use zkd::replication::zab::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, Recipient};
+use zkd_core::database::tree::TreeOptions;
+use zkd_core::replication::zab::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, Recipient};
 
 const FIELD_BYTES_MAX: usize = 1 << 20;
 

@@ -4,7 +4,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use libfuzzer_sys::fuzz_target;
-use zkd::security::Tls;
+use zkd_io::security::tls::Tls;
 
 /// As in scripts/lib/fuzz-seeds-stores.
 const PASSWORD: &str = "secret";

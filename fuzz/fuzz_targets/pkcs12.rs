@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::security::Tls;
+use zkd_io::security::tls::Tls;
 
 /// As in scripts/lib/fuzz-seeds-stores.
 const PASSWORD: &str = "secret";

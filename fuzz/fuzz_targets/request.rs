@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::wire::proto::{Auth, OpCode, Request};
+use zkd_core::wire::proto::{Auth, OpCode, Request};
 
 fuzz_target!(|data: &[u8]| {
     if let Some((op, body)) = data.split_first() {

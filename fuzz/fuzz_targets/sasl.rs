@@ -2,9 +2,9 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::config::{Config, SaslCredentials, Secret};
-use zkd::database::auth::sasl::{DigestExchange, NonceGenerator, SaslService, respond_to_challenge};
-use zkd::replication::zab::AuthPacket;
+use zkd_core::config::{Config, SaslCredentials, Secret};
+use zkd_core::database::auth::sasl::{DigestExchange, NonceGenerator, SaslService, respond_to_challenge};
+use zkd_core::replication::zab::AuthPacket;
 
 fuzz_target!(|bytes: &[u8]| {
     let nonces = NonceGenerator::new([1; 32]);

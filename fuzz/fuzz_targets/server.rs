@@ -6,18 +6,18 @@ use std::sync::Arc;
 
 use libfuzzer_sys::fuzz_target;
 use parking_lot::RwLock;
-use zkd::config::Config;
-use zkd::database::auth::AuthConfig;
-use zkd::database::pipeline::{
+use zkd_core::config::Config;
+use zkd_core::database::auth::AuthConfig;
+use zkd_core::database::pipeline::{
     ClientConnection, Database, FrameArrival, ServerStatistics, SessionRequest, SharedDatabase, receive,
 };
-use zkd::database::storage::Durable;
-use zkd::database::storage::epochs::Epochs;
-use zkd::database::tree::{Tree, TreeOptions, TtlEncoding};
-use zkd::replication::peer::{Input, Output, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, StateMachine};
-use zkd::replication::zab::EnsembleRecord;
-use zkd::time::{Instant, Now, WallTime};
-use zkd::wire::ids::{ConnectionId, Sid, Zxid};
+use zkd_core::database::storage::Durable;
+use zkd_core::database::storage::epochs::Epochs;
+use zkd_core::database::tree::{Tree, TreeOptions, TtlEncoding};
+use zkd_core::replication::peer::{Input, Output, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, StateMachine};
+use zkd_core::replication::zab::EnsembleRecord;
+use zkd_core::time::{Instant, Now, WallTime};
+use zkd_core::wire::ids::{ConnectionId, Sid, Zxid};
 
 struct Server {
     peer: QuorumPeer,
@@ -85,7 +85,7 @@ fuzz_target!(|data: &[u8]| {
     );
     connection.lock().connecting();
     let request = SessionRequest {
-        session: zkd::wire::ids::SessionId::NONE,
+        session: zkd_core::wire::ids::SessionId::NONE,
         password: vec![],
         timeout_ms: 4000,
         read_only: None,

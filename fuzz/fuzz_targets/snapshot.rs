@@ -2,12 +2,12 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::database::storage::compression::Compression;
-use zkd::database::storage::snapshot::read_snapshot;
-use zkd::database::storage::snapshot_body::SnapshotSink;
-use zkd::database::tree::{StoredStat, TreeBuilder, TreeOptions};
-use zkd::wire::ids::SessionId;
-use zkd::wire::proto::AclBytes;
+use zkd_core::config::Compression;
+use zkd_core::database::storage::snapshot::read_snapshot;
+use zkd_core::database::storage::snapshot_body::SnapshotSink;
+use zkd_core::database::tree::{StoredStat, TreeBuilder, TreeOptions};
+use zkd_core::wire::ids::SessionId;
+use zkd_core::wire::proto::AclBytes;
 
 struct Loading(TreeBuilder);
 

@@ -2,8 +2,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::database::tree::{Tree, TreeOptions};
-use zkd::wire::txn::LogEntry;
+use zkd_core::database::tree::{Tree, TreeOptions};
+use zkd_core::wire::txn::LogEntry;
 
 fuzz_target!(|data: &[u8]| {
     if let Ok(entry) = LogEntry::decode(data) {

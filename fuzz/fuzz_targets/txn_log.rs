@@ -2,14 +2,14 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::database::storage::recovery::{RecoveryOptions, RecoveryTarget, recover};
-use zkd::database::storage::snapshot::Trailer;
-use zkd::database::storage::snapshot_body::SnapshotSink;
-use zkd::database::storage::{Dir, MemoryDisk};
-use zkd::database::tree::{StoredStat, Tree, TreeOptions};
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::proto::AclBytes;
-use zkd::wire::txn::LogEntry;
+use zkd_core::database::storage::recovery::{RecoveryOptions, RecoveryTarget, recover};
+use zkd_core::database::storage::snapshot::Trailer;
+use zkd_core::database::storage::snapshot_body::SnapshotSink;
+use zkd_core::database::storage::{Dir, MemoryDisk};
+use zkd_core::database::tree::{StoredStat, Tree, TreeOptions};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::proto::AclBytes;
+use zkd_core::wire::txn::LogEntry;
 
 struct Database(Tree);
 

@@ -5,7 +5,9 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-MANIFEST: dict[str, str] = tomllib.loads((ROOT / "Cargo.toml").read_text())["package"]
+CARGO_TOML = tomllib.loads((ROOT / "Cargo.toml").read_text())
+# The package of the binary, with the fields that it takes from the workspace.
+MANIFEST: dict[str, str] = CARGO_TOML["package"] | CARGO_TOML["workspace"]["package"]
 VERSION = MANIFEST["version"]
 # zkd does what these scripts of Apache ZooKeeper do, if it is called by their names.
 SCRIPTS = ("zkServer.sh", "zkServer-initialize.sh", "zkCleanup.sh", "zkCli.sh", "zkTxnLogToolkit.sh", "zkSnapShotToolkit.sh",

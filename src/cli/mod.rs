@@ -12,22 +12,23 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-
 use unknown_command::TypedWord;
-
-use crate::apache::{container, migrate, script, script_names, shell};
-use crate::server::{greeting, hidden_settings};
-use crate::terminal::{INVOCATION_ERROR, exit_code, print_error_line};
-use crate::tools::{
-    access, app, backup, bench, cert, init, leader, log, member, probe, rebalance, recover, reload, restore, session,
-    shared_settings, snapshot, status, top, trace, transfer,
+use zkd_io::terminal::{INVOCATION_ERROR, exit_code, print_error_line};
+use zkd_server::hidden_settings;
+use zkd_tools::apache::{container, script, script_names, shell};
+use zkd_tools::{
+    access, app, backup, bench, cert, init, leader, log, member, migrate, probe, rebalance, recover, reload, restore,
+    session, shared_settings, snapshot, status, top, trace, transfer,
 };
+
+/// zkd's release, and the commit that it was built from. Only this crate knows the commit, so a new one compiles no other.
+const RELEASE: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("ZKD_BUILT_FROM"), ")");
 
 /// A coordination server compatible with Apache ZooKeeper.
 #[derive(Debug, Parser)]
 #[command(
     name = "zkd",
-    version = greeting::RELEASE,
+    version = RELEASE,
     max_term_width = help::WIDTH_MAX,
     args_conflicts_with_subcommands = true,
     after_help = "\
@@ -118,8 +119,8 @@ struct ServerArgs {
 
 /// Runs the command line. When invoked under the name of one of Apache's scripts, the binary behaves like that script.
 #[must_use]
-pub fn main() -> ExitCode {
-    crate::server::node::divide_address_space();
+pub(crate) fn main() -> ExitCode {
+    zkd_io::memory::address_space::divide_address_space();
     hidden_settings::hide_secrets_of_command_line();
     if let Some(code) = script_names::run_as_called() {
         return code;

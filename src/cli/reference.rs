@@ -8,17 +8,17 @@ use std::{env, fs};
 
 use clap::builder::StyledStr;
 use clap::{Arg, ArgAction, Args, Command, CommandFactory};
+use zkd_tools::connect_args::ConnectArgs;
 
 use super::Cli;
 use super::help::{EXAMPLES, GROUPS};
-use crate::tools::connect_args::ConnectArgs;
 
 /// Paragraphs are wrapped at this column.
 const WIDTH: usize = 120;
 const INTRODUCTION: &str = "\
 # Command reference
 
-<!-- Generated from the source; do not edit. To update: UPDATE_COMMANDS=1 cargo test --lib cli:: -->
+<!-- Generated from the source; do not edit. To update: UPDATE_COMMANDS=1 cargo test --bin zkd cli:: -->
 
 `zkd` without a subcommand runs a server; the subcommands are tools. `zkd COMMAND --help` prints the same information as
 this page, and `zkd --version` prints the version and its commit. For the server's settings, see
@@ -200,7 +200,7 @@ fn the_command_reference_is_current() {
         fs::write(&file, page()).expect("written");
     }
     let is_current = fs::read_to_string(&file).is_ok_and(|text| text == page());
-    assert!(is_current, "docs/commands.md is stale; run UPDATE_COMMANDS=1 cargo test --lib cli::");
+    assert!(is_current, "docs/commands.md is stale; run UPDATE_COMMANDS=1 cargo test --bin zkd cli::");
 }
 
 #[test]

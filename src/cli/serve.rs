@@ -5,15 +5,14 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
-
-use crate::apache::container;
-use crate::config::{Config, NoteLevel, key_value};
-use crate::server::config_files::{load, load_again};
-use crate::server::logging::{self, LoggingArgs};
-use crate::server::process::{self, ProcessKind};
-use crate::server::reload::ConfigSource;
-use crate::server::temporary::TemporaryServer;
-use crate::terminal::{exit_code, orphans};
+use zkd_core::config::{Config, NoteLevel, key_value};
+use zkd_io::terminal::{exit_code, orphans};
+use zkd_server::config_files::{load, load_again};
+use zkd_server::logging::{self, LoggingArgs};
+use zkd_server::process::{self, ProcessKind};
+use zkd_server::reload::ConfigSource;
+use zkd_server::temporary::TemporaryServer;
+use zkd_tools::apache::container;
 
 #[derive(Debug, Args)]
 pub(super) struct ServeArgs {
@@ -51,7 +50,7 @@ pub(super) fn run(args: &ServeArgs) -> ExitCode {
         None if args.own_session => ProcessKind::Daemon,
         None => ProcessKind::Foreground,
     };
-    process::run(&kind, || {
+    process::run(super::RELEASE, &kind, || {
         logging::start(&args.log);
         orphans::reap_if_first_process().context("start a thread to reap orphans")?;
         configure(args, &kind)

@@ -5,12 +5,12 @@
 use std::path::Path;
 
 use clap::{Command, CommandFactory};
+use zkd_core::config::FOUR_LETTER_WORDS;
+use zkd_io::terminal::safe_text::Safe;
+use zkd_io::terminal::shell_word::quoted;
+use zkd_tools::apache::{script, shell};
 
 use super::Cli;
-use crate::apache::{script, shell};
-use crate::config::FOUR_LETTER_WORDS;
-use crate::terminal::safe_text::Safe;
-use crate::terminal::shell_word::quoted;
 
 /// Names from Apache ZooKeeper and other programs, in lower case, each with the command that does the same.
 const OTHER_NAMES: [(&str, &str); 11] = [

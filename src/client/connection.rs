@@ -12,14 +12,14 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-
-use super::error::ConnectionError;
-use crate::security::{Stream, explain_for_user};
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::proto::{
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::proto::{
     ConnectRequest, ConnectResponse, ErrorCode, OpCode, PASSWORD_LENGTH, ReplyHeader, RequestHeader, end_frame,
     start_frame,
 };
+use zkd_io::security::tls::{Stream, explain_for_user};
+
+use super::error::ConnectionError;
 
 /// A connection to one server, and the session on it. Dropping it closes the socket; the session then expires after its timeout,
 /// unless another connection resumes it.

@@ -2,9 +2,10 @@
 
 use std::io;
 
+use zkd_core::wire::jute::JuteError;
+use zkd_core::wire::proto::ErrorCode;
+
 use super::path::InvalidPath;
-use crate::wire::jute::JuteError;
-use crate::wire::proto::ErrorCode;
 
 /// Why an operation has failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -1,4 +1,5 @@
-//! A ZooKeeper client for the command-line tools. It works with any server that speaks the ZooKeeper protocol.
+//! zkd's clients, for its tools and for a member that asks the others. [`admin_api`] has the one for the admin server. The rest is
+//! a ZooKeeper client, which works with any server that speaks that protocol; begin with [`Client`].
 //!
 //! It has two layers, because its users have different needs:
 //!
@@ -12,7 +13,7 @@
 //! request, one request is in flight. If it waits later, the requests form a pipeline:
 //!
 //! ```no_run
-//! use zkd::client::{Client, CreateMode, Options, Watch};
+//! use zkd_client::{Client, CreateMode, Options, Watch};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let options = Options::new("zk1:2181,zk2:2181/app".parse()?);
@@ -31,15 +32,13 @@
 //!
 //! [`Security`] adds TLS and a login with SASL to both.
 
-pub mod admin;
-pub mod api;
+pub mod admin_api;
 mod connect_string;
 mod connection;
 mod error;
 mod login;
 mod multi;
 mod operations;
-pub mod overview;
 mod path;
 mod pending;
 mod security;
@@ -50,13 +49,10 @@ mod watched_event;
 mod watches;
 mod writable_server;
 
-use std::fmt;
-use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
-
-use tokio::sync::{mpsc, oneshot};
+use std::{fmt, io};
 
 pub use connect_string::{Chroot, ConnectString, DEFAULT_PORT, InvalidConnectString};
 pub use connection::{Connection, expect_reply, new_session, put_request};
@@ -66,11 +62,11 @@ pub use operations::{CreateMode, Watch};
 pub use path::{InvalidPath, validate};
 pub use pending::Pending;
 pub use security::{Security, SecurityError};
-pub use watched_event::{EventKind, KeeperState, WatchedEvent};
-
-use crate::config::ClientConfig;
-use crate::wire::proto::ErrorCode;
 use session::{AuthInfo, COMMANDS_MAX, SessionCommand, SessionThread, SharedState};
+use tokio::sync::{mpsc, oneshot};
+pub use watched_event::{EventKind, KeeperState, WatchedEvent};
+use zkd_core::config::ClientConfig;
+use zkd_core::wire::proto::ErrorCode;
 
 /// Where a client connects, and how.
 #[derive(Clone, Debug)]

@@ -3,15 +3,16 @@
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use zkd_core::config::{ClientSaslConfig, KerberosClient, OwnLogin, SaslCredentials};
+use zkd_core::database::auth::sasl::{NonceGenerator, SaslError, SaslService, TicketLogin, respond_to_challenge};
+use zkd_core::wire::jute::{JuteWrite, buffer};
+use zkd_core::wire::kerberos::{Krb5Conf, Principal, PrincipalError, ServiceTicket};
+use zkd_core::wire::proto::{ErrorCode, OpCode, ReplyHeader};
+use zkd_io::security::{KerberosLogin, kerberos_credentials, krb5_conf, wall_clock};
+
 use super::connection::{Connection, put_request};
 use super::error::ConnectionError;
 use super::security::SecurityError;
-use crate::config::{ClientSaslConfig, KerberosClient, OwnLogin, SaslCredentials};
-use crate::database::auth::sasl::{NonceGenerator, SaslError, SaslService, TicketLogin, respond_to_challenge};
-use crate::security::{KerberosLogin, kerberos_credentials, krb5_conf, wall_clock};
-use crate::wire::jute::{JuteWrite, buffer};
-use crate::wire::kerberos::{Krb5Conf, Principal, PrincipalError, ServiceTicket};
-use crate::wire::proto::{ErrorCode, OpCode, ReplyHeader};
 
 /// Logs in on connections.
 pub(super) struct ClientLogin {

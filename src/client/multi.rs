@@ -2,12 +2,13 @@
 
 use std::borrow::Cow;
 
+use zkd_core::wire::jute::{JuteError, JuteWrite, int, text};
+use zkd_core::wire::path::RAISE_COUNTER;
+use zkd_core::wire::proto::{AclBytes, ErrorCode, MultiHeader, OPEN_ACL, OpCode, Stat};
+
 use super::error::ClientError;
 use super::operations::CreateMode;
 use super::path::validate;
-use crate::wire::jute::{JuteError, JuteWrite, int, text};
-use crate::wire::path::RAISE_COUNTER;
-use crate::wire::proto::{AclBytes, ErrorCode, MultiHeader, OPEN_ACL, OpCode, Stat};
 
 /// One operation of [`super::Client::multi`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -4,6 +4,11 @@ use std::borrow::Cow;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
+use zkd_core::wire::jute::{JuteWrite, buffer, int, text, vector};
+use zkd_core::wire::path::{CONFIG, STORED_OWNER};
+use zkd_core::wire::proto::{
+    Acl, AclBytes, AddWatchMode, ClientInfo, ErrorCode, MultiHeader, OPEN_ACL, OpCode, Stat, WatcherType,
+};
 
 use super::Client;
 use super::connection::put_request;
@@ -13,11 +18,6 @@ use super::path::validate;
 use super::pending::Pending;
 use super::session::{REQUEST_BYTES_MAX, Reply, SessionCommand, UnsentRequest, WatchChange};
 use super::watches::ClientWatchKind;
-use crate::wire::jute::{JuteWrite, buffer, int, text, vector};
-use crate::wire::path::{CONFIG, STORED_OWNER};
-use crate::wire::proto::{
-    Acl, AclBytes, AddWatchMode, ClientInfo, ErrorCode, MultiHeader, OPEN_ACL, OpCode, Stat, WatcherType,
-};
 
 /// What kind of znode a create makes, as Apache's `CreateMode`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

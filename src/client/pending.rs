@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::timeout;
+use zkd_core::wire::proto::ErrorCode;
 
 use super::error::ClientError;
 use super::session::Reply;
-use crate::wire::proto::ErrorCode;
 
 /// The future response to a request. Responses arrive in the order of the requests.
 ///

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio::net::TcpStream;
+use zkd_core::config::{ClientConfig, ConfigError, decode};
+use zkd_io::security::tls::{ClientTls, Stream, TlsError, explain_for_user};
 
 use super::connection::Connection;
 use super::error::ConnectionError;
 use super::login::ClientLogin;
-use crate::config::{ClientConfig, ConfigError, decode};
-use crate::security::{ClientTls, Stream, TlsError, explain_for_user};
 
 /// How a client protects its connections, and how it logs in. The default is plaintext without a login.
 #[derive(Clone, Debug, Default)]

@@ -13,6 +13,13 @@ use parking_lot::{Condvar, Mutex};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::jute::{JuteWrite, int, text};
+use zkd_core::wire::proto::{
+    ConnectRequest, ConnectResponse, ErrorCode, EventType, OpCode, PASSWORD_LENGTH, ReplyHeader, WatcherType,
+};
+use zkd_io::security::tls::Stream;
+use zkd_io::sockets::resolve::locate;
 
 use super::connection::{Connection, REPLY_BYTES_MAX, put_request};
 use super::error::{ConnectionError, ConnectionFailure};
@@ -20,13 +27,6 @@ use super::watched_event::{EventKind, KeeperState, WatchedEvent};
 use super::watches::{ClientWatchKind, Watches};
 use super::writable_server::find_writable;
 use super::{LocalServer, Options, Security, SessionState};
-use crate::security::Stream;
-use crate::sockets::resolve::locate;
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::jute::{JuteWrite, int, text};
-use crate::wire::proto::{
-    ConnectRequest, ConnectResponse, ErrorCode, EventType, OpCode, PASSWORD_LENGTH, ReplyHeader, WatcherType,
-};
 
 /// A message from a caller to the session's thread.
 pub(super) enum SessionCommand {
@@ -439,7 +439,7 @@ impl SessionThread {
         let (_, path) = text(record)?;
         let kinds = [EventType::Created, EventType::Deleted, EventType::DataChanged, EventType::ChildrenChanged];
         let Some(kind) = kinds.into_iter().find(|kind| *kind as i32 == number) else {
-            return Err(ConnectionError::MalformedReply(crate::wire::jute::JuteError::Value(number)));
+            return Err(ConnectionError::MalformedReply(zkd_core::wire::jute::JuteError::Value(number)));
         };
         let path = self.options.connect_string.chroot.client_path(&path);
         if self.watches.trigger(kind, path) {

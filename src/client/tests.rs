@@ -6,10 +6,13 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Duration;
 
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{
+    ConnectResponse, OpCode, PASSWORD_LENGTH, ReplyHeader, end_frame, start_frame, start_reply,
+};
+
 use super::*;
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::jute::JuteWrite;
-use crate::wire::proto::{ConnectResponse, OpCode, PASSWORD_LENGTH, ReplyHeader, end_frame, start_frame, start_reply};
 
 fn listen() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").expect("a port")

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use crate::wire::ids::Zxid;
-use crate::wire::proto::EventType;
+use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::proto::EventType;
 
 /// An event of the session or of a watched znode.
 #[derive(Clone, PartialEq, Eq, Debug)]

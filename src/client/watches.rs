@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::path;
+use zkd_core::wire::proto::{ErrorCode, EventType, OpCode, WatcherType};
+
 use super::watched_event::EventKind;
-use crate::wire::jute::JuteWrite;
-use crate::wire::path;
-use crate::wire::proto::{ErrorCode, EventType, OpCode, WatcherType};
 
 /// The kinds of watch, in the order in which setWatches2 lists their paths.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
+use zkd_io::sockets::resolve::locate;
 
 use super::Security;
-use crate::sockets::resolve::locate;
 
 /// The first and the longest pause between two polls. The pause doubles each time, as in Apache's client.
 const PAUSE_MIN: Duration = Duration::from_millis(100);

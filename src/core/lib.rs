@@ -1,9 +1,7 @@
 //! zkd's sans-I/O core: ZooKeeper's protocols, its database, and a server as a state machine.
 //!
-//! It uses no sockets, files, threads, clocks or randomness. The crate is internal, and may change in every release.
-
-#[macro_use]
-mod logging;
+//! It uses no sockets, files, threads, clocks or randomness. Begin with [`replication::peer`], which has its inputs and outputs, and
+//! [`database::pipeline`], which answers requests. `tests/scenario/tutorial.txt` shows three servers step by step.
 
 pub mod backoff;
 pub mod config;

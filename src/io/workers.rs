@@ -1,26 +1,25 @@
 //! Pools of threads for work that blocks. tokio's own pool panics if the system refuses a thread, which would end the server.
 
 use std::collections::VecDeque;
-use std::io;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
-use crate::free_pages;
+use crate::memory::free_pages;
 
 /// A thread ends after this time without work.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
 /// For work that has no pool of its own.
-pub(crate) static BLOCKING: WorkerPool = WorkerPool::new("blocking", 4, || ());
+pub static BLOCKING: WorkerPool = WorkerPool::new("blocking", 4, || ());
 
 /// For a server's snapshots and other files. A server keeps one of these threads: a member cannot join without a snapshot.
-pub(crate) static FILE_WORK: WorkerPool = WorkerPool::new("file-work", 16, || ());
+pub static FILE_WORK: WorkerPool = WorkerPool::new("file-work", 16, || ());
 
 /// Threads that are started when they are needed. Work waits if there are as many as allowed, or the system refuses another.
-pub(crate) struct WorkerPool {
+pub struct WorkerPool {
     name: &'static str,
     threads_max: usize,
     on_thread_start: fn(),
@@ -38,13 +37,14 @@ struct PoolState {
 }
 
 impl WorkerPool {
-    pub(crate) const fn new(name: &'static str, threads_max: usize, on_thread_start: fn()) -> Self {
+    /// A pool without threads; they start when there is work.
+    pub const fn new(name: &'static str, threads_max: usize, on_thread_start: fn()) -> Self {
         let state = Mutex::new(PoolState { queue: VecDeque::new(), threads: 0, idle: 0, keeps_one: false });
         Self { name, threads_max, on_thread_start, state, has_work: Condvar::new() }
     }
 
     /// Starts a thread that never ends, so that no work is refused from now on.
-    pub(crate) fn keep_one_thread(&'static self) -> io::Result<()> {
+    pub fn keep_one_thread(&'static self) -> io::Result<()> {
         self.state.lock().keeps_one = true;
         self.begin(|| ())
     }
@@ -53,7 +53,7 @@ impl WorkerPool {
     ///
     /// # Errors
     /// If the pool has no thread, and the system refuses one. Then `work` is not done.
-    pub(crate) fn run<T: Send + 'static, F: FnOnce() -> T + Send + 'static>(
+    pub fn run<T: Send + 'static, F: FnOnce() -> T + Send + 'static>(
         &'static self,
         work: F,
     ) -> impl Future<Output = io::Result<T>> + Send + Sync + use<T, F> {
@@ -66,7 +66,7 @@ impl WorkerPool {
     }
 
     /// Like [`run`](Self::run), for work without a result.
-    pub(crate) fn begin(&'static self, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    pub fn begin(&'static self, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let mut state = self.state.lock();
         if state.queue.len() >= state.idle && state.threads < self.threads_max {
             match thread::Builder::new().name(self.name.to_owned()).spawn(|| self.work()) {

@@ -7,24 +7,24 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use crate::config::{is_secret, key_value};
-use crate::terminal::report_error;
+use zkd_core::config::{is_secret, key_value};
+use zkd_io::terminal::report_error;
 
 /// The environment variable with more settings for the server, one KEY=VALUE on each line.
-pub(crate) const VARIABLE: &str = "ZKD_SETTINGS";
+pub const VARIABLE: &str = "ZKD_SETTINGS";
 
 /// The settings in the environment of this process.
-pub(crate) fn from_environment() -> Vec<(String, String)> {
+pub fn from_environment() -> Vec<(String, String)> {
     from_lines(&env::var(VARIABLE).unwrap_or_default())
 }
 
 /// The settings in a value of [`VARIABLE`].
-pub(crate) fn from_lines(text: &str) -> Vec<(String, String)> {
+pub fn from_lines(text: &str) -> Vec<(String, String)> {
     text.lines().filter_map(|line| key_value(line).ok()).collect()
 }
 
 /// Adds settings to the environment of a command, after those in the environment of this process.
-pub(crate) fn add_to_environment(command: &mut Command, settings: &[(String, String)]) {
+pub fn add_to_environment(command: &mut Command, settings: &[(String, String)]) {
     if settings.is_empty() {
         return;
     }
@@ -34,7 +34,7 @@ pub(crate) fn add_to_environment(command: &mut Command, settings: &[(String, Str
 }
 
 /// If there are passwords on the command line, executes this program again with them in its environment.
-pub(crate) fn hide_secrets_of_command_line() {
+pub fn hide_secrets_of_command_line() {
     let (words, secret) = split(args_os());
     if secret.is_empty() {
         return;

@@ -8,8 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use jiff::SignedDuration;
-
-use crate::platform::read_kernel_file;
+use zkd_io::platform::read_kernel_file;
 
 /// The defaults of journald.conf(5).
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);

@@ -12,28 +12,31 @@ use tracing_subscriber::filter::{LevelFilter, filter_fn};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
+use tracing_subscriber::{Layer, Registry, reload};
+use zkd_core::config::{LOG_FILTERS, log_filter};
+use zkd_core::events::TIMELINE;
+use zkd_core::wire::text::is_harmful;
+use zkd_io::terminal::journal::{is_journal, priority_prefix};
+use zkd_io::terminal::safe_text::Safe;
 
-use crate::config::{LOG_FILTERS, log_filter};
-use crate::events::TIMELINE;
-use crate::server::journal_limit::JournalLimit;
-use crate::server::log_queue::{Importance, LogQueue};
-use crate::server::recent_events::{RecentEvents, is_kept};
-use crate::terminal::journal::{is_journal, priority_prefix};
-use crate::terminal::safe_text::{Safe, is_harmful};
+use crate::journal_limit::JournalLimit;
+use crate::log_filter::{LogFilter, name_in_log};
+use crate::log_queue::{Importance, LogQueue};
+use crate::recent_events::{RecentEvents, is_kept};
 
 /// The target of the audit log, whose fields are separated by tabs.
 const AUDIT: &str = "audit";
 
 /// Replaces the filter; and the filter that applies without `logLevel`.
-static FILTER: OnceLock<(reload::Handle<EnvFilter, Registry>, String)> = OnceLock::new();
+static FILTER: OnceLock<(reload::Handle<LogFilter, Registry>, String)> = OnceLock::new();
 /// Only a server has a queue.
 static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 /// Where the log goes, and in which format.
 static OUTPUT: OnceLock<LogOutput> = OnceLock::new();
 
 #[derive(Debug, Args)]
-pub(crate) struct LoggingArgs {
+#[expect(missing_docs, reason = "clap would print a comment in the help")]
+pub struct LoggingArgs {
     /// Format of log lines.
     #[arg(long, value_enum, default_value_t = LogFormat::Text, global = true)]
     log_format: LogFormat,
@@ -45,7 +48,7 @@ pub(crate) struct LoggingArgs {
 
 impl LoggingArgs {
     /// Only warnings and errors, as text.
-    pub(crate) fn warnings() -> Self {
+    pub fn warnings() -> Self {
         Self { log_format: LogFormat::Text, log_level: "warn".to_owned() }
     }
 }
@@ -62,17 +65,17 @@ fn parse_level(text: &str) -> Result<String, String> {
 
 /// A quieter log must not switch off the audit log by accident. The library for buckets would log each attempt of each request.
 /// A later directive for the same target takes precedence.
-fn filter_for(level: &str) -> EnvFilter {
-    EnvFilter::new(format!("{AUDIT}=info,object_store::client::retry=off,{level},{TIMELINE}=off"))
+fn filter_for(level: &str) -> LogFilter {
+    LogFilter::new(&format!("{AUDIT}=info,object_store::client::retry=off,{level},{TIMELINE}=off"))
 }
 
 /// Whether a line in the text format belongs to the audit log.
-pub(crate) fn is_audit_line(line: &str) -> bool {
+pub fn is_audit_line(line: &str) -> bool {
     line.split_whitespace().nth(2).and_then(|target| target.strip_suffix(':')) == Some(AUDIT)
 }
 
 /// Starts logging.
-pub(crate) fn start(args: &LoggingArgs) {
+pub fn start(args: &LoggingArgs) {
     let variable = std::env::var("RUST_LOG").ok().filter(|filter| !filter.is_empty()).map(|text| parse_level(&text));
     let level = variable.clone().and_then(Result::ok).unwrap_or_else(|| args.log_level.clone());
     let (filter, handle) = reload::Layer::new(filter_for(&level));
@@ -124,7 +127,7 @@ pub(super) fn dropped_lines() -> u64 {
 }
 
 /// Applies the setting `logLevel`; with `None`, `RUST_LOG` or `--log-level` applies again.
-pub(crate) fn set_level(level: Option<&str>) {
+pub fn set_level(level: Option<&str>) {
     let Some((handle, at_start)) = FILTER.get() else { return };
     let _subscriber_is_global = handle.reload(filter_for(level.unwrap_or(at_start)));
 }
@@ -140,7 +143,7 @@ struct LogOutput {
 struct EventWriter {
     format: LogFormat,
     level: Level,
-    is_audit: bool,
+    target: String,
     /// The parameter of the escape sequence that colours the line.
     colour: Option<u8>,
 }
@@ -149,7 +152,7 @@ impl MakeWriter<'_> for LogOutput {
     type Writer = EventWriter;
 
     fn make_writer(&self) -> EventWriter {
-        EventWriter { format: self.format, level: Level::INFO, is_audit: false, colour: None }
+        EventWriter { format: self.format, level: Level::INFO, target: String::new(), colour: None }
     }
 
     fn make_writer_for(&self, event: &Metadata<'_>) -> EventWriter {
@@ -159,27 +162,40 @@ impl MakeWriter<'_> for LogOutput {
             _ => None,
         };
         let colour = colour.filter(|_| self.is_terminal && self.format == LogFormat::Text);
-        EventWriter { format: self.format, level: *event.level(), is_audit: event.target() == AUDIT, colour }
+        EventWriter { format: self.format, level: *event.level(), target: event.target().to_owned(), colour }
     }
 }
 
 impl EventWriter {
+    fn is_audit(&self) -> bool {
+        self.target == AUDIT
+    }
+
+    /// The formatter has written the path of the module. Users' text follows it in a text line, and has no bare quotes in JSON.
+    fn with_name_of_module(&self, event: &str) -> String {
+        let field = |target: &str| match self.format {
+            LogFormat::Text => format!(" {target}:"),
+            LogFormat::Json => format!(r#"}},"target":"{target}""#),
+        };
+        event.replacen(&field(&self.target), &field(&name_in_log(&self.target)), 1)
+    }
+
     fn importance(&self) -> Importance {
         match self.level {
             Level::ERROR | Level::WARN => Importance::Problem,
-            _ if self.is_audit => Importance::Audit,
+            _ if self.is_audit() => Importance::Audit,
             Level::INFO => Importance::Info,
             _ => Importance::Debug,
         }
     }
 
     fn line(&self, event: &str) -> String {
-        let event = event.strip_suffix('\n').unwrap_or(event);
+        let event = self.with_name_of_module(event.strip_suffix('\n').unwrap_or(event));
         let priority = priority_prefix(self.level);
         let mut line = String::with_capacity(priority.len() + event.len() + 1) + priority;
         for c in event.chars() {
             let _infallible = match self.format {
-                _ if !is_harmful(c) || (c == '\t' && self.is_audit) => line.write_char(c),
+                _ if !is_harmful(c) || (c == '\t' && self.is_audit()) => line.write_char(c),
                 LogFormat::Text => write!(line, "{}", Safe(c.encode_utf8(&mut [0; 4]))),
                 // In JSON they can only be inside strings.
                 LogFormat::Json => {
@@ -213,16 +229,25 @@ impl Write for EventWriter {
 mod tests {
     use super::*;
 
-    fn line(format: LogFormat, is_audit: bool, event: &str) -> String {
-        EventWriter { format, level: Level::INFO, is_audit, colour: None }.line(event)
+    fn line(format: LogFormat, target: &str, event: &str) -> String {
+        EventWriter { format, level: Level::INFO, target: target.to_owned(), colour: None }.line(event)
+    }
+
+    #[test]
+    fn a_module_gets_its_name_and_the_message_stays() {
+        let text = line(LogFormat::Text, "zkd_io::net", "INFO zkd_io::net: path=/ zkd_io::net:");
+        assert_eq!(text, "INFO zkd::net: path=/ zkd_io::net:\n");
+        let json =
+            line(LogFormat::Json, "zkd_io::net", r#"{"fields":{"target":"zkd_io::net"},"target":"zkd_io::net"}"#);
+        assert_eq!(json.trim_end(), r#"{"fields":{"target":"zkd_io::net"},"target":"zkd::net"}"#);
     }
 
     #[test]
     fn an_event_is_one_line_and_only_the_audit_log_has_tabs() {
         let event = "path=/a\nERROR forged\r\u{1b}[2K\u{202e}\tü\n";
-        assert_eq!(line(LogFormat::Text, false, event), "path=/a\\nERROR forged\\r\\u{1b}[2K\\u{202e}\\tü\n");
+        assert_eq!(line(LogFormat::Text, "zkd", event), "path=/a\\nERROR forged\\r\\u{1b}[2K\\u{202e}\\tü\n");
         assert_eq!(
-            line(LogFormat::Text, true, "user=a\u{202e}\tresult=success\n"),
+            line(LogFormat::Text, AUDIT, "user=a\u{202e}\tresult=success\n"),
             "user=a\\u{202e}\tresult=success\n"
         );
     }
@@ -230,7 +255,7 @@ mod tests {
     #[test]
     fn json_keeps_its_meaning() {
         let text = "a\u{7f}\u{9b}\u{202e}\u{e0041}\n";
-        let line = line(LogFormat::Json, false, &(serde_json::to_string(text).expect("a string") + "\n"));
+        let line = line(LogFormat::Json, "zkd", &(serde_json::to_string(text).expect("a string") + "\n"));
         assert!(!line.trim_end().contains(is_harmful), "{line:?}");
         assert_eq!(serde_json::from_str::<String>(&line).expect("valid"), text);
     }

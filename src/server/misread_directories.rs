@@ -5,8 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::config::{self, Config, ConfigNote, NoteLevel};
-use crate::disk::{VERSION_DIR, is_same};
+use zkd_core::config::{self, Config, ConfigNote, NoteLevel};
+use zkd_io::disk::{VERSION_DIR, is_same};
 
 const APACHE: &str = "Apache servers read";
 const FIRST_RELEASE: &str = "the first release of zkd read";

@@ -6,23 +6,23 @@ use std::process::ExitCode;
 use futures_util::future::Either;
 use rustix::fs::Mode;
 use tokio::runtime::Runtime;
+use zkd_core::config::Config;
+use zkd_core::database::pipeline::audit_server;
+use zkd_io::memory::free_pages;
+use zkd_io::platform;
+use zkd_io::sockets::resolve::choose_families;
+use zkd_io::terminal::signals::{self, HangUp, Signals, StartupSignals};
+use zkd_io::terminal::{INVOCATION_ERROR, report_error};
 
 use super::admin::user_name;
 use super::node::{Server, ServerError, ServerSettings, ServiceManager};
 use super::reload::{ConfigSource, ServerReloader, socket};
 use super::temporary::TemporaryServer;
 use super::{greeting, logging};
-use crate::config::Config;
-use crate::database::pipeline::audit_server;
-use crate::free_pages;
-use crate::platform;
-use crate::sockets::resolve::choose_families;
-use crate::terminal::signals::{self, HangUp, Signals, StartupSignals};
-use crate::terminal::{INVOCATION_ERROR, report_error};
 
 /// How long a server's process lives, besides until a signal stops it.
 #[derive(Clone, Debug)]
-pub(crate) enum ProcessKind {
+pub enum ProcessKind {
     /// It ends with its terminal.
     Foreground,
     /// It has a process session of its own.
@@ -40,15 +40,23 @@ impl ProcessKind {
 }
 
 /// Runs a server until it stops. Signals are handled before `configure` is called. That returns the configuration, and how
-/// a reload reads it again.
-pub(crate) fn run(kind: &ProcessKind, configure: impl FnOnce() -> anyhow::Result<(Config, ConfigSource)>) -> ExitCode {
-    let code = start_and_serve(kind, configure);
+/// a reload reads it again. `release` is the version of the program, for the greeting.
+pub fn run(
+    release: &str,
+    kind: &ProcessKind,
+    configure: impl FnOnce() -> anyhow::Result<(Config, ConfigSource)>,
+) -> ExitCode {
+    let code = start_and_serve(release, kind, configure);
     kind.clean_up();
     // Only the exit status can still tell that audit entries are lost.
     if logging::flush() || code != ExitCode::SUCCESS { code } else { ExitCode::FAILURE }
 }
 
-fn start_and_serve(kind: &ProcessKind, configure: impl FnOnce() -> anyhow::Result<(Config, ConfigSource)>) -> ExitCode {
+fn start_and_serve(
+    release: &str,
+    kind: &ProcessKind,
+    configure: impl FnOnce() -> anyhow::Result<(Config, ConfigSource)>,
+) -> ExitCode {
     let own_session = matches!(kind, ProcessKind::Daemon);
     let (hang_up, interrupted) = (HangUp::of(own_session), kind.clone());
     // The handlers for an orderly stop come first. They keep a signal until the server runs.
@@ -79,7 +87,7 @@ fn start_and_serve(kind: &ProcessKind, configure: impl FnOnce() -> anyhow::Resul
     keep_files_private();
     raise_descriptor_limit();
     disable_huge_pages();
-    match serve(&settings, configured, kind, handlers) {
+    match serve(release, &settings, configured, kind, handlers) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("{error}");
@@ -89,7 +97,7 @@ fn start_and_serve(kind: &ProcessKind, configure: impl FnOnce() -> anyhow::Resul
 }
 
 /// New files hold data or passwords, so other users may not read them. The group may.
-pub(crate) fn keep_files_private() {
+pub fn keep_files_private() {
     let others = Mode::WGRP | Mode::RWXO;
     let mask = rustix::process::umask(others);
     rustix::process::umask(mask | others);
@@ -112,6 +120,7 @@ fn disable_huge_pages() {
 
 /// Runs the server. Until a client can connect, `early` handles signals.
 fn serve(
+    release: &str,
     settings: &ServerSettings,
     (config, source): (Config, ConfigSource),
     kind: &ProcessKind,
@@ -125,7 +134,7 @@ fn serve(
                 audit_server(&user_name(), "serverStart", "failure");
             }
         })?;
-    greeting::greet(settings, &server);
+    greeting::greet(release, settings, &server);
     runtime.spawn(free_pages::free_on_request());
     runtime.block_on(async {
         socket::listen(server.view().clone());

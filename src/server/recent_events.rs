@@ -11,8 +11,9 @@ use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
+use zkd_core::events::{MODULE, TIMELINE};
 
-use crate::events::{MODULE, TIMELINE};
+use crate::log_filter::{below, name_in_log};
 
 /// Longer sentences are cut, in characters.
 const TEXT_MAX: usize = 600;
@@ -20,7 +21,7 @@ const OTHER: &str = "other";
 const EVENTS_MAX: usize = 200;
 /// An event that recurs within this time is counted instead of listed again, ms.
 const FOLD_WITHIN_MS: u64 = 10 * 60 * 1000;
-/// The modules whose warnings are quoted.
+/// The modules whose warnings are quoted, by their names in the log.
 const SOURCES: [&str; 7] = [
     "zkd::replication",
     "zkd::server::node",
@@ -84,13 +85,14 @@ pub fn recent_events() -> Vec<RecentEvent> {
 /// Whether an event is kept.
 #[must_use]
 pub fn is_kept(metadata: &Metadata<'_>) -> bool {
-    let module = metadata.target();
-    let is_below =
-        |source: &str| module.strip_prefix(source).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
-    module == TIMELINE
-        || *metadata.level() <= Level::WARN
-            && metadata.module_path() != Some(MODULE)
-            && SOURCES.into_iter().any(is_below)
+    if metadata.target() == TIMELINE {
+        return true;
+    }
+    if *metadata.level() > Level::WARN || metadata.module_path() == Some(MODULE) {
+        return false;
+    }
+    let name = name_in_log(metadata.target());
+    SOURCES.into_iter().any(|source| below(&name, source).is_some())
 }
 
 /// A tracing layer that records events. [`is_kept`] is its filter.
@@ -144,11 +146,11 @@ mod tests {
     fn log_lines_become_sentences_without_clients_or_paths() {
         let subscriber = tracing_subscriber::registry().with(RecentEvents.with_filter(filter_fn(is_kept)));
         tracing::subscriber::with_default(subscriber, || {
-            crate::events::Event::Leads { epoch: 3 }.report();
+            zkd_core::events::Event::Leads { epoch: 3 }.report();
             tracing::warn!(target: "zkd::net::connection", "a client is lost");
             tracing::debug!(target: "zkd::replication::peer", "a detail");
             tracing::warn!(target: "zkd::server::node", subtree = "/secret", error = "no space", "cannot write");
-            crate::events::Event::StoppedFollowing { reason: "it is silent" }.report();
+            zkd_core::events::Event::StoppedFollowing { reason: "it is silent" }.report();
         });
         let texts: Vec<_> = recent_events().into_iter().map(|event| (event.level, event.text)).collect();
         let expected = [

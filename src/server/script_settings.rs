@@ -12,9 +12,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
-
-use crate::terminal::orphans::with_own_children;
-use crate::terminal::print_text;
+use zkd_io::terminal::orphans::with_own_children;
+use zkd_io::terminal::print_text;
 
 /// The environment variable of the server that holds a [`ScriptCall`].
 const CALL: &str = "ZKD_SCRIPT_CALL";
@@ -22,7 +21,7 @@ const CALL: &str = "ZKD_SCRIPT_CALL";
 const ONLY_PRINT: &str = "ZKD_SCRIPT_PRINT_SETTINGS";
 
 /// Keys and values in the order in which they apply, or why there are none.
-pub(crate) type ScriptSettings = Result<Vec<(String, String)>, String>;
+pub type ScriptSettings = Result<Vec<(String, String)>, String>;
 
 #[derive(Serialize, Deserialize)]
 struct ScriptCall {
@@ -33,7 +32,7 @@ struct ScriptCall {
 }
 
 /// Records the call of this process, which is the script, in the environment of `server`. That must be complete otherwise.
-pub(crate) fn record_call(server: &mut Command) {
+pub fn record_call(server: &mut Command) {
     let text = |word: &OsStr| word.to_string_lossy().into_owned();
     let variables = server.get_envs().map(|(name, _)| (text(name), env::var(name).ok())).collect();
     let mut words = env::args_os().map(|word| text(&word));
@@ -44,16 +43,16 @@ pub(crate) fn record_call(server: &mut Command) {
 }
 
 /// How the script was called that has started another server process.
-pub(crate) struct RecordedCall {
+pub struct RecordedCall {
     /// The script's name and its arguments.
-    pub(crate) words: Vec<String>,
+    pub words: Vec<String>,
     /// Its environment, before it read any file.
-    pub(crate) variables: BTreeMap<String, String>,
+    pub variables: BTreeMap<String, String>,
 }
 
 impl RecordedCall {
     /// `None` if zkServer.sh has not started the server that has this environment.
-    pub(crate) fn of_server(environment: &BTreeMap<String, String>) -> Option<Self> {
+    pub fn of_server(environment: &BTreeMap<String, String>) -> Option<Self> {
         let call: ScriptCall = serde_json::from_str(environment.get(CALL)?).ok()?;
         let mut variables = environment.clone();
         for (name, earlier) in call.variables {
@@ -67,12 +66,12 @@ impl RecordedCall {
 }
 
 /// Whether a server has called the script, which must then [`print()`] and exit.
-pub(crate) fn is_asked() -> bool {
+pub fn is_asked() -> bool {
     env::var_os(ONLY_PRINT).is_some()
 }
 
 /// Gives the settings to the server that has asked.
-pub(crate) fn print(settings: &ScriptSettings) {
+pub fn print(settings: &ScriptSettings) {
     print_text(&serde_json::to_string(settings).unwrap_or_default());
 }
 
@@ -81,7 +80,7 @@ pub(crate) fn print(settings: &ScriptSettings) {
 pub(crate) fn read_again() -> anyhow::Result<Option<Vec<(String, String)>>> {
     let Ok(call) = env::var(CALL) else { return Ok(None) };
     let call: ScriptCall = serde_json::from_str(&call).with_context(|| format!("read the variable {CALL}"))?;
-    let mut script = Command::new(crate::platform::own_program().context("find this program")?);
+    let mut script = Command::new(zkd_io::platform::own_program().context("find this program")?);
     script.arg0(&call.name).args(&call.arguments).stdin(Stdio::null());
     for (name, value) in &call.variables {
         match value {

@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::Context;
 use rustix::process::{Pid, getppid};
 use tokio::time::sleep;
+use zkd_io::security::secret_bytes;
+use zkd_io::terminal::print_text;
 
 use super::admin::ServerView;
 use super::node::Server;
-use crate::security::secret_bytes;
-use crate::terminal::print_text;
 
 /// Nothing needs to survive a crash, and tests open many connections from one address.
 const SETTINGS: [(&str, &str); 8] = [
@@ -31,7 +31,7 @@ const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The data directory of a temporary server, and the process that has started it.
 #[derive(Clone, Debug)]
-pub(crate) struct TemporaryServer {
+pub struct TemporaryServer {
     directory: PathBuf,
     parent: Option<Pid>,
     /// Makes a line for the parent, several times a second.
@@ -40,26 +40,23 @@ pub(crate) struct TemporaryServer {
 
 impl TemporaryServer {
     /// Chooses the directory, and creates nothing yet.
-    pub(crate) fn new() -> anyhow::Result<Self> {
+    pub fn new() -> anyhow::Result<Self> {
         let name = format!("zkd-{}", hex::encode(secret_bytes::<8>().context("choose a temporary directory")?));
         Ok(Self { directory: std::env::temp_dir().join(name), parent: getppid(), progress: None })
     }
 
     /// A server in a directory that `parent` has prepared. It prints its progress instead of its address.
-    pub(crate) const fn supervised(
-        directory: PathBuf,
-        parent: Option<Pid>,
-        progress: fn(&ServerView) -> String,
-    ) -> Self {
+    pub const fn supervised(directory: PathBuf, parent: Option<Pid>, progress: fn(&ServerView) -> String) -> Self {
         Self { directory, parent, progress: Some(progress) }
     }
 
-    pub(crate) fn directory(&self) -> &Path {
+    /// The directory that is removed at the end.
+    pub fn directory(&self) -> &Path {
         &self.directory
     }
 
     /// Creates the directory. Returns the settings of a server for tests.
-    pub(crate) fn prepare(&self) -> anyhow::Result<Vec<(String, String)>> {
+    pub fn prepare(&self) -> anyhow::Result<Vec<(String, String)>> {
         let directory = self.directory.to_str().context("TMPDIR is not valid UTF-8")?;
         let failed = || format!("cannot create {directory}; set TMPDIR to a writable directory");
         DirBuilder::new().mode(0o700).create(directory).with_context(failed)?;
@@ -89,7 +86,7 @@ impl TemporaryServer {
     }
 
     /// Removes the directory.
-    pub(crate) fn clean_up(&self) {
+    pub fn clean_up(&self) {
         if let Err(error) = fs::remove_dir_all(&self.directory)
             && self.directory.exists()
         {

@@ -3,12 +3,13 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use zkd_client::admin_api::ListAccess;
+use zkd_client::admin_api::access::{AccessEntry, AccessList};
+use zkd_io::terminal::print_text;
+use zkd_io::terminal::safe_text::{Safe, json_document};
 
 use super::connect_args::ConnectArgs;
-use crate::client::api::ListAccess;
-use crate::client::api::access::{AccessEntry, AccessList};
-use crate::terminal::safe_text::{Safe, json_document};
-use crate::terminal::{align, print_text};
+use crate::table::align;
 
 const COLUMNS: [&str; 6] = ["KIND", "IDENTITY", "SERVERS", "CLIENTS", "EXPIRES", "DETAILS"];
 
@@ -16,12 +17,12 @@ const COLUMNS: [&str; 6] = ["KIND", "IDENTITY", "SERVERS", "CLIENTS", "EXPIRES",
 #[command(after_help = "\
     Passwords and their hashes are not shown, and neither are the ACLs of znodes or the users in a JAAS configuration. The exit \
     status is 1 if a member could not be asked.")]
-pub(crate) struct AccessArgs {
+pub struct AccessArgs {
     #[command(flatten)]
     connect: ConnectArgs,
 }
 
-pub(crate) fn run(args: &AccessArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &AccessArgs) -> anyhow::Result<ExitCode> {
     let remote = args.connect.open()?;
     let overview = remote.overview()?;
     let (lists, is_complete) = remote.ask_members(&overview, None, &ListAccess {})?;

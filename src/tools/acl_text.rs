@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::wire::proto::{Acl, Perms};
+use zkd_core::wire::proto::{Acl, Perms};
 
 /// Why a text is not a valid ACL.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -3,12 +3,12 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
-use crate::config::{ClientConfig, is_zookeeper_property};
-use crate::jvm_options::{JVM_VARIABLES, JvmOptions, Variables};
-use crate::security::java_files::{locate_login_files, system_properties};
-use crate::server::config_files;
-use crate::terminal::print_error_line;
-use crate::terminal::safe_text::Safe;
+use zkd_core::config::{ClientConfig, is_zookeeper_property};
+use zkd_io::disk::read_text;
+use zkd_io::java::jvm_options::{JVM_VARIABLES, JvmOptions, Variables};
+use zkd_io::java::login_files::{locate_login_files, system_properties};
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::Safe;
 
 /// The environment variables with JVM flags for zkCli.sh. The second takes precedence.
 pub(crate) const FLAGS: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
@@ -51,7 +51,7 @@ pub(crate) fn configuration_file(option: Option<&Path>) -> Option<PathBuf> {
 /// When the file cannot be read, or a setting is invalid.
 pub(crate) fn read(file: Option<&Path>, mut flags: Vec<(String, String)>) -> anyhow::Result<ClientConfig> {
     let name = file.map(|file| file.display().to_string()).unwrap_or_default();
-    let text = file.map(config_files::read).transpose()?;
+    let text = file.map(read_text).transpose()?;
     let file = text.as_deref().map(|text| (&*name, text));
     let mut properties = system_properties(&FLAGS, &|name| env::var(name).ok());
     flags.iter().for_each(|(name, value)| properties.set(name, value));

@@ -5,10 +5,10 @@
 
 use anyhow::{Context, anyhow, bail, ensure};
 use futures_util::future::join_all;
+use zkd_client::admin_api::overview::{Endpoint, NamedServer, NoResponse, Route, Targets, ask, collect};
+use zkd_client::{Chroot, ConnectString, Security};
 
 use super::remote::Remote;
-use crate::client::overview::{Endpoint, NamedServer, NoResponse, Route, Targets, ask, collect};
-use crate::client::{Chroot, ConnectString, Security};
 
 /// One client port for each server that the user has named.
 #[derive(Debug)]

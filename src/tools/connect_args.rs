@@ -1,25 +1,24 @@
 //! The options of all commands that talk to servers: where, TLS, the login, the timeout, and JSON.
 
-use std::env;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{env, fs};
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
+use zkd_client::Security;
+use zkd_client::admin_api::http_client::{Connector, Credentials};
+use zkd_client::admin_api::overview::{NoResponse, Reached, Route, Targets, ask};
+use zkd_core::config::{ClientConfig, Config, ConfiguredFile, SettingSource, StoreConfig, StoreType, TlsSettings};
+use zkd_io::security::tls::ClientTls;
+use zkd_io::terminal::report_error;
+use zkd_server::config_files::load;
 
 use super::client_args::{configuration_file, flags_of_environment, print_warnings, read};
 use super::client_ports::ClientPorts;
 use super::remote::Remote;
 use super::values;
-use crate::client::Security;
-use crate::client::admin::{Connector, Credentials};
-use crate::client::overview::{NoResponse, Reached, Route, Targets, ask};
-use crate::config::{ClientConfig, Config, ConfiguredFile, SettingSource, StoreConfig, StoreType, TlsSettings};
-use crate::security::ClientTls;
-use crate::server::config_files::load;
-use crate::terminal::report_error;
 
 /// The server that is asked if no other is named.
 pub(super) const LOCAL_SERVER: &str = "localhost:2181";
@@ -29,7 +28,7 @@ const PACKAGED_CONFIG: &str = "/etc/zookeeper/conf/zoo.cfg";
 /// Each option takes precedence over its environment variable.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Connection")]
-pub(crate) struct ConnectArgs {
+pub struct ConnectArgs {
     /// A member's client or admin port (HOST:PORT), a connection string, a URL or a zoo.cfg; may be repeated [env: ZKD_SERVER]
     ///
     /// One member is enough: the others are discovered. With a zoo.cfg, that server's own certificates are used. Default:

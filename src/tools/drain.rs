@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Args;
+use zkd_client::admin_api::{DrainMember, ResumeMember};
 
 use super::connect_args::ConnectArgs;
 use super::remote::member_with_id;
 use super::values;
-use crate::client::api::{DrainMember, ResumeMember};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -4,10 +4,12 @@ use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use zkd_client::admin_api::overview::{Absence, LastBackup, Level, Member, Overview, collect};
+use zkd_io::terminal::safe_text::{Safe, json_document};
+use zkd_io::terminal::{print_screen, print_text};
+
 use super::remote::Remote;
-use crate::client::overview::{Absence, LastBackup, Level, Member, Overview, collect};
-use crate::terminal::safe_text::{Safe, json_document};
-use crate::terminal::{align, print_screen, print_text};
+use crate::table::align;
 
 /// The pause between two attempts of `--wait`.
 const WAIT_STEP: Duration = Duration::from_millis(500);
@@ -137,13 +139,14 @@ pub(super) fn duration(seconds: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use zkd_client::admin_api::overview::{MemberInfo, Verdict};
+
     use super::*;
-    use crate::client::overview::{MemberInfo, Verdict};
 
     #[test]
     fn members_are_shown_in_columns_above_the_verdict() {
         let info = MemberInfo {
-            role: crate::replication::peer::Mode::Leader,
+            role: zkd_core::replication::peer::Mode::Leader,
             clients: 12,
             latency_ms: 0.44,
             disk_free_bytes: Some(81_000_000_000),

@@ -9,6 +9,9 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use clap::Args;
 use zeroize::Zeroizing;
+use zkd_core::database::auth::digest_id;
+use zkd_io::terminal::print_text;
+use zkd_io::terminal::shell_word::quoted;
 
 use super::deployment::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, default_ca_lifetime, lifetime};
 use super::deployment::inventory::{CA_DIRECTORY, CLIENTS_DIRECTORY, ClientRecord, FORMAT, Inventory, PortSet};
@@ -17,9 +20,7 @@ use super::deployment::staging::{INCOMPLETE, StagedFiles, create_directories};
 use super::deployment::steps::{OperatorSteps, show_expiry, use_client};
 use super::deployment::templates::CLIENT_CFG;
 use super::deployment::{SUPER_AUTH, names, new_super_login, templates};
-use crate::database::auth::digest_id;
-use crate::terminal::shell_word::quoted;
-use crate::terminal::{align, print_text};
+use crate::table::align;
 
 /// The name of the first client, who is the superuser.
 const ADMIN: &str = "admin";
@@ -34,7 +35,7 @@ const SERVERS_MAX: usize = 255;
     zkd init zk1 zk2 zk3\n  \
     zkd init --local 3\n  \
     zkd init zk1 zk2 zk3 --observer zk4 --plain-clients --alt-name zk1=10.0.0.1")]
-pub(crate) struct InitArgs {
+pub struct InitArgs {
     /// The voters, each as HOST, HOST:CLIENT_PORT or HOST:QUORUM_PORT:ELECTION_PORT, optionally after ID=.
     ///
     /// Name each host as the other servers and the clients reach it. A host that is named several times runs several servers, on
@@ -91,7 +92,7 @@ pub(crate) struct InitArgs {
     settings: Vec<(String, String)>,
 }
 
-pub(crate) fn run(args: &InitArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &InitArgs) -> anyhow::Result<ExitCode> {
     let root = names::local_directory(&args.output)?;
     let login = new_super_login()?;
     let inventory = plan(args, &root, digest_id(login.as_bytes()))?;

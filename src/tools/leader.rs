@@ -3,14 +3,14 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use zkd_client::admin_api::MoveLeader;
+use zkd_core::wire::ids::Sid;
 
 use super::connect_args::ConnectArgs;
 use super::remote::any_member;
-use crate::client::api::MoveLeader;
-use crate::wire::ids::Sid;
 
 #[derive(Debug, Args)]
-pub(crate) struct LeaderArgs {
+pub struct LeaderArgs {
     #[command(subcommand)]
     command: LeaderCommand,
 }
@@ -45,7 +45,7 @@ struct MoveArgs {
     connect: ConnectArgs,
 }
 
-pub(crate) fn run(args: &LeaderArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &LeaderArgs) -> anyhow::Result<ExitCode> {
     let LeaderCommand::Move(args) = &args.command;
     let remote = args.connect.open()?;
     let overview = remote.overview()?;

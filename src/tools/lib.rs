@@ -1,37 +1,46 @@
-//! zkd's own subcommands, each with its options, and the code that they share.
+//! zkd's commands, and its replacements for Apache's programs (`apache`). A running server uses none of this.
+//!
+//! A command is a module with its options and a function `run`. Begin with [`status`], and with [`connect_args`], by which
+//! commands reach servers.
 
-pub(crate) mod access;
+#![expect(missing_docs, reason = "the help describes each command, and clap would print a comment on its options")]
+
+pub mod access;
 mod acl_text;
-pub(crate) mod app;
+pub mod apache;
+pub mod app;
 pub mod backup;
 pub mod bench;
-pub(crate) mod cert;
+pub mod cert;
 pub(crate) mod client_args;
 mod client_ports;
-pub(crate) mod connect_args;
+pub mod connect_args;
 mod deployment;
 mod drain;
 mod ensemble_status;
-pub(crate) mod init;
-pub(crate) mod leader;
+pub mod init;
+pub mod leader;
 mod load;
-pub(crate) mod log;
-pub(crate) mod member;
+pub mod log;
+pub mod member;
+pub mod migrate;
 pub mod offline;
 mod point_in_time_args;
-pub(crate) mod probe;
-pub(crate) mod rebalance;
-pub(crate) mod recover;
-pub(crate) mod reload;
+pub mod probe;
+mod progress;
+pub mod rebalance;
+pub mod recover;
+pub mod reload;
 mod remote;
-pub(crate) mod restore;
-pub(crate) mod session;
-pub(crate) mod shared_settings;
-pub(crate) mod snapshot;
+pub mod restore;
+pub mod session;
+pub mod shared_settings;
+pub mod snapshot;
 mod source;
-pub(crate) mod status;
-pub(crate) mod top;
-pub(crate) mod trace;
+pub mod status;
+mod table;
+pub mod top;
+pub mod trace;
 pub mod transfer;
 pub(crate) mod values;
 mod watched_disk;

@@ -1,17 +1,17 @@
 //! Loads and verifies a database as of a point in time, for `zkd restore`, `zkd recover` and `zkd export`.
 
 use anyhow::bail;
+use zkd_core::database::auth::AuthConfig;
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::storage::Disk;
+use zkd_core::database::storage::read_until::{ReadDatabase, each_txn};
+use zkd_core::database::tree::TreeOptions;
+use zkd_core::replication::peer::DatabaseLoader;
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::load_database_until;
+use zkd_io::terminal::report_error;
 
 use super::offline::{LogPosition, zoned_time};
-use crate::database::auth::AuthConfig;
-use crate::database::pipeline::Database;
-use crate::database::storage::Disk;
-use crate::database::storage::read_until::{ReadDatabase, each_txn};
-use crate::database::tree::TreeOptions;
-use crate::disk::load_database_until;
-use crate::replication::peer::DatabaseLoader;
-use crate::terminal::report_error;
-use crate::wire::ids::Zxid;
 
 /// Loads the database as it was at a position in the log.
 pub(super) fn load_database(disk: &dyn Disk, position: &LogPosition) -> anyhow::Result<(Database, ReadDatabase)> {

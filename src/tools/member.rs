@@ -4,19 +4,20 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use zkd_client::admin_api::{AddMember, ChangeOutcome, ListMembers, ListedMember, RemoveMember, ReplaceMember};
+use zkd_core::operations::member_entry::parse_id;
+use zkd_io::terminal::print_text;
 
 use super::connect_args::ConnectArgs;
 use super::remote::any_member;
 use super::{deployment, drain, values};
-use crate::client::api::{AddMember, ChangeOutcome, ListMembers, ListedMember, RemoveMember, ReplaceMember};
-use crate::operations::member_entry::parse_id;
-use crate::terminal::{align, print_text};
+use crate::table::align;
 
 /// The exit status if the operator has to make the change by hand.
 const MANUAL_STEPS: u8 = 3;
 
 #[derive(Debug, Args)]
-pub(crate) struct MemberArgs {
+pub struct MemberArgs {
     #[command(subcommand)]
     command: MemberCommand,
 }
@@ -137,7 +138,7 @@ struct MemberChangeArgs {
     connect: ConnectArgs,
 }
 
-pub(crate) fn run(args: &MemberArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &MemberArgs) -> anyhow::Result<ExitCode> {
     match &args.command {
         MemberCommand::List(args) => list(&args.connect),
         MemberCommand::Add(args) => change(None, Some(&args.new), &args.change),

@@ -1,10 +1,10 @@
 //! Options that select a point in time in a database's history: a time, a transaction, or the deletion of a znode.
 
 use clap::Args;
+use zkd_core::wire::ids::Zxid;
 
 use super::values::{path, time, zxid};
-use crate::tools::offline::PointInTime;
-use crate::wire::ids::Zxid;
+use crate::offline::PointInTime;
 
 /// The point in time that the user requests; by default, the latest.
 #[derive(Debug, Default, Args)]

@@ -5,20 +5,20 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::{Args, ValueEnum};
 use serde_json::json;
+use zkd_client::admin_api::http_client::AdminUrl;
+use zkd_client::admin_api::overview::{NoResponse, Route, ask};
+use zkd_core::operations::health::Trouble;
+use zkd_io::terminal::print_text;
+use zkd_io::terminal::safe_text::json_document;
 
 use super::connect_args::ConnectArgs;
 use super::remote::Remote;
-use crate::client::admin::AdminUrl;
-use crate::client::overview::{NoResponse, Route, ask};
-use crate::operations::health::Trouble;
-use crate::terminal::print_text;
-use crate::terminal::safe_text::json_document;
 
 #[derive(Debug, Args)]
 #[command(
     after_help = "The exit status is 0 if all checks pass, otherwise 1. The default server is localhost:8080, or else localhost:2181."
 )]
-pub(crate) struct ProbeArgs {
+pub struct ProbeArgs {
     /// The probe: live fails if the server should be restarted, ready fails if it should not receive clients.
     #[arg(value_enum)]
     kind: Kind,
@@ -33,7 +33,7 @@ enum Kind {
 }
 
 /// Prints the checks.
-pub(crate) fn run(args: &ProbeArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &ProbeArgs) -> anyhow::Result<ExitCode> {
     let remote = args.connect.open_for_admin_port()?;
     let [server] = &*remote.targets.servers else {
         bail!("a probe checks one server; name only that one with --server")

@@ -7,15 +7,16 @@ use anyhow::ensure;
 use clap::Args;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use zkd_client::admin_api::Rebalance;
+use zkd_client::admin_api::http_client::ActionEvent;
+use zkd_client::admin_api::overview::{Member, Overview};
+use zkd_client::admin_api::rebalance::{ClientShare, RebalancePasses, balanced_clients, overloaded};
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::Safe;
 
 use super::connect_args::ConnectArgs;
 use super::values;
-use crate::client::admin::ActionEvent;
-use crate::client::api::Rebalance;
-use crate::client::api::rebalance::{ClientShare, RebalancePasses, balanced_clients, overloaded};
-use crate::client::overview::{Member, Overview};
-use crate::terminal::safe_text::Safe;
-use crate::terminal::{align, print_error_line};
+use crate::table::align;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -29,7 +30,7 @@ Exits with status 0 if no member has more than 5 % above its share in the end, a
 Examples:
   zkd rebalance --dry-run
   zkd rebalance --over 2m")]
-pub(crate) struct RebalanceArgs {
+pub struct RebalanceArgs {
     /// Spread a member's surplus over this time; later rounds keep that pace [default: 5s for 100 clients, 50s for 10,000]
     #[arg(long, value_name = "DURATION", value_parser = values::seconds_or_duration)]
     over: Option<Duration>,
@@ -40,7 +41,7 @@ pub(crate) struct RebalanceArgs {
     connect: ConnectArgs,
 }
 
-pub(crate) fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     let remote = args.connect.open()?;
     let before = remote.overview()?;
     ensure!(

@@ -8,17 +8,17 @@ use clap::Args;
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::json;
+use zkd_client::admin_api::http_client::AdminError;
+use zkd_client::admin_api::overview::Member;
+use zkd_client::admin_api::{ReloadConfig, ReloadReport};
+use zkd_core::config::{Key, SettingChange, is_secret};
+use zkd_io::terminal::safe_text::{Safe, json_document};
+use zkd_io::terminal::signals::runtime;
+use zkd_io::terminal::{print_error_line, print_text};
+use zkd_server::reload::socket;
 
 use super::connect_args::ConnectArgs;
 use super::remote::{Remote, admin_of, member_with_id};
-use crate::client::admin::AdminError;
-use crate::client::api::{ReloadConfig, ReloadReport};
-use crate::client::overview::Member;
-use crate::config::{Key, SettingChange, is_secret};
-use crate::server::reload::socket;
-use crate::terminal::safe_text::{Safe, json_document};
-use crate::terminal::signals::runtime;
-use crate::terminal::{print_error_line, print_text};
 
 fn long_help() -> String {
     format!(
@@ -38,7 +38,7 @@ Examples:
 
 #[derive(Debug, Args)]
 #[command(after_long_help = long_help())]
-pub(crate) struct ReloadArgs {
+pub struct ReloadArgs {
     /// Reload only this member. Default: all members.
     #[arg(long, value_name = "ID")]
     member: Option<i64>,
@@ -80,7 +80,7 @@ enum ReloadState {
     Unknown,
 }
 
-pub(crate) fn run(args: &ReloadArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &ReloadArgs) -> anyhow::Result<ExitCode> {
     let json = args.connect.json()?;
     let servers = match args.pid {
         Some(pid) => vec![reload_process(pid, args.dry_run)?],

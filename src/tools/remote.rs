@@ -9,16 +9,15 @@ use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::runtime::Runtime;
-
-use crate::client::Security;
-use crate::client::admin::{ActionEvent, AdminError, AdminUrl, Connector, Credentials};
-use crate::client::api::Action;
-use crate::client::api::parameters::ZnodePath;
-use crate::client::overview::{Absence, Member, Overview, Targets, collect};
-use crate::config::ValueContext;
-use crate::terminal::safe_text::{Safe, SafeLines, json_document};
-use crate::terminal::signals::runtime;
-use crate::terminal::{print_error_line, print_text};
+use zkd_client::Security;
+use zkd_client::admin_api::Action;
+use zkd_client::admin_api::http_client::{ActionEvent, AdminError, AdminUrl, Connector, Credentials};
+use zkd_client::admin_api::overview::{Absence, Member, Overview, Targets, collect};
+use zkd_client::admin_api::parameters::ZnodePath;
+use zkd_core::config::ValueContext;
+use zkd_io::terminal::safe_text::{Safe, SafeLines, json_document};
+use zkd_io::terminal::signals::runtime;
+use zkd_io::terminal::{print_error_line, print_text};
 
 type ResponsesById<A> = Vec<(Option<i64>, <A as Action>::Response)>;
 

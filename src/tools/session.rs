@@ -10,24 +10,26 @@ use anyhow::{anyhow, bail};
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use zkd_client::admin_api::parameters::{Parameter, UpTo};
+use zkd_client::admin_api::sessions::{
+    IDS_MAX, LIMIT_MAX, LockContender, SessionOrder, ShownSession, parse_session_id,
+};
+use zkd_client::admin_api::{EndSession, ListSessions, ShowSession};
+use zkd_core::wire::ids::SessionId;
+use zkd_io::terminal::safe_text::{Safe, json_document};
+use zkd_io::terminal::{print_error_line, print_text};
 
 use self::members::{MemberResponses, ask_all, find_session};
 use super::connect_args::ConnectArgs;
 use super::remote::{Remote, any_member, member_with_id};
 use super::values;
-use crate::client::api::parameters::{Parameter, UpTo};
-use crate::client::api::sessions::{IDS_MAX, LIMIT_MAX, LockContender, SessionOrder, ShownSession, parse_session_id};
-use crate::client::api::{EndSession, ListSessions, ShowSession};
-use crate::terminal::safe_text::{Safe, json_document};
-use crate::terminal::{print_error_line, print_text};
-use crate::wire::ids::SessionId;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example, to find out who holds a lock and to free it:
   zkd session show /locks/orders
   zkd session close 0x100002c3a5b0000")]
-pub(crate) struct SessionArgs {
+pub struct SessionArgs {
     #[command(subcommand)]
     command: SessionSubcommand,
 }
@@ -127,7 +129,7 @@ fn subject(text: &str) -> anyhow::Result<ShownSubject> {
     parse_session_id(text).map(ShownSubject::Session).map_err(|error| anyhow!("{error}; a path begins with /"))
 }
 
-pub(crate) fn run(args: &SessionArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &SessionArgs) -> anyhow::Result<ExitCode> {
     match &args.command {
         SessionSubcommand::List(args) => list(&args.connect.open()?, args),
         SessionSubcommand::Show(args) => match &args.subject {

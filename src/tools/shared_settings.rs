@@ -8,22 +8,23 @@ use std::process::ExitCode;
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use zkd_client::admin_api::overview::server_names;
+use zkd_client::admin_api::{
+    Action, AdoptProtections, GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, UnsetSetting,
+};
+use zkd_core::config::{HIDDEN, Key, KeyDefault, SharedSettings, ValueContext, has_secret, key_value};
+use zkd_io::disk::replace_file;
+use zkd_io::terminal::safe_text::{Safe, json_document};
+use zkd_io::terminal::{print_error_line, print_text};
 
 use super::connect_args::ConnectArgs;
 use super::deployment::{SUPER_AUTH, new_super_login, update_directory};
 use super::remote::{any_member, value_context};
 use super::values::{self, read_logins};
-use crate::client::api::{
-    Action, AdoptProtections, GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, UnsetSetting,
-};
-use crate::client::overview::server_names;
-use crate::config::{HIDDEN, Key, KeyDefault, SharedSettings, ValueContext, has_secret, key_value};
-use crate::disk::replace_file;
-use crate::terminal::safe_text::{Safe, json_document};
-use crate::terminal::{align, print_error_line, print_text};
+use crate::table::align;
 
 #[derive(Debug, Args)]
-pub(crate) struct SettingsArgs {
+pub struct SettingsArgs {
     #[command(subcommand)]
     command: SettingsCommand,
 }
@@ -117,7 +118,7 @@ struct SettingsChangeArgs {
     connect: ConnectArgs,
 }
 
-pub(crate) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
     match &args.command {
         SettingsCommand::List { connect } => list(connect),
         SettingsCommand::Get { key, member, connect } => get(bare_key(key)?, *member, connect),

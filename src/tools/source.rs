@@ -11,20 +11,19 @@ use std::sync::Once;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
+use zkd_core::config::{Compression, decode};
+use zkd_core::database::storage::Disk;
+use zkd_core::database::storage::log_files::LogFile;
+use zkd_core::database::storage::snapshot_files::SnapshotFile;
+use zkd_io::disk::{ReadOnlyDisk, VERSION_DIR};
+use zkd_io::terminal::print_error_line;
+use zkd_server::config_files::load;
 
 use self::absent_log::{AbsentLog, kept_logs};
 use self::file_kind::{HEAD_BYTES, binary_kind, is_export};
-use crate::config::decode;
-use crate::database::storage::Disk;
-use crate::database::storage::compression::Compression;
-use crate::database::storage::log_files::LogFile;
-use crate::database::storage::snapshot_files::SnapshotFile;
-use crate::disk::{ReadOnlyDisk, VERSION_DIR};
-use crate::server::config_files::load;
-use crate::terminal::print_error_line;
-use crate::tools::backup::key_args::IdentityArgs;
-use crate::tools::backup::store::{BackupDisk, BackupError, Catalog, Location, MANIFEST};
-use crate::tools::offline::PointInTime;
+use crate::backup::key_args::IdentityArgs;
+use crate::backup::store::{BackupDisk, BackupError, Catalog, Location, MANIFEST};
+use crate::offline::PointInTime;
 
 /// What the user names as the source of a database.
 #[derive(Debug, Args)]

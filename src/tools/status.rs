@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use zkd_client::admin_api::overview::{Endpoint, NoResponse, Route, ask, four_letter_word};
+use zkd_core::config::{ClientAuth, Config, StoreConfig, key_value};
+use zkd_io::security::tls::ClientTls;
+use zkd_io::terminal::{INVOCATION_ERROR, exit_code, print_text, report_error};
+use zkd_server::config_files::load;
 
 use super::connect_args::ConnectArgs;
 use super::ensemble_status::{self, Display};
 use super::remote::Remote;
 use super::values;
-use crate::client::overview::{Endpoint, NoResponse, Route, ask, four_letter_word};
-use crate::config::{ClientAuth, Config, StoreConfig, key_value};
-use crate::security::ClientTls;
-use crate::server::config_files::load;
-use crate::terminal::{INVOCATION_ERROR, exit_code, print_text, report_error};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -31,7 +31,7 @@ use crate::terminal::{INVOCATION_ERROR, exit_code, print_text, report_error};
     4  Writable, but one more failure would stop writes.\n  \
     5  Cannot tell: too few members answer from here.\n  \
     6  Split brain: there are two leaders with different databases.")]
-pub(crate) struct StatusArgs {
+pub struct StatusArgs {
     /// Members of the ensemble, in any form that --server accepts.
     #[arg(value_name = "SERVER")]
     targets: Vec<String>,
@@ -54,7 +54,7 @@ pub(crate) struct StatusArgs {
 /// How long the server may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) fn run(args: &StatusArgs) -> ExitCode {
+pub fn run(args: &StatusArgs) -> ExitCode {
     let mut connect = args.connect.clone();
     connect.servers.extend(args.targets.iter().cloned());
     connect.overrides.clone_from(&args.overrides);

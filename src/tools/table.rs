@@ -1,8 +1,7 @@
 //! Tables of text.
 
 use unicode_width::UnicodeWidthStr;
-
-use super::safe_text::Safe;
+use zkd_io::terminal::safe_text::Safe;
 
 /// How many columns of a terminal a text takes.
 pub(crate) fn display_width(text: &str) -> usize {

@@ -13,20 +13,21 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;
+use zkd_client::admin_api::http_client::ActionEvent;
+use zkd_client::admin_api::overview::{Member, Overview, collect};
+use zkd_client::admin_api::parameters::{Parameter, UpTo};
+use zkd_client::admin_api::{TRACE_MS_MAX, TRACE_RATE_MAX, TracePath};
+use zkd_core::wire::ids::SessionId;
+use zkd_io::terminal::interrupt::Interrupt;
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::{Safe, json_line};
+use zkd_io::workers::BLOCKING;
+use zkd_server::admin::actions::trace::{LIMIT_DEFAULT, RATE_DEFAULT, TraceLine};
 
 use super::connect_args::ConnectArgs;
 use super::remote::{Remote, member_with_id};
 use super::values;
-use crate::client::admin::ActionEvent;
-use crate::client::api::parameters::{Parameter, UpTo};
-use crate::client::api::{TRACE_MS_MAX, TRACE_RATE_MAX, TracePath};
-use crate::client::overview::{Member, Overview, collect};
-use crate::server::admin::actions::trace::{LIMIT_DEFAULT, RATE_DEFAULT, TraceLine};
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::safe_text::{Safe, json_line};
-use crate::terminal::{align, display_width, print_error_line};
-use crate::wire::ids::SessionId;
-use crate::workers::BLOCKING;
+use crate::table::{align, display_width};
 
 const EXAMPLES: &str = "\
 Each line is one operation on one path; a multi has a line for each of its parts. BYTES is the size of the data written, or of the \
@@ -70,7 +71,7 @@ const SESSIONS_MAX: usize = 100_000;
 
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
-pub(crate) struct TraceArgs {
+pub struct TraceArgs {
     /// Show what happens to this znode and to all below it. It need not exist.
     #[arg(value_parser = values::path)]
     path: String,
@@ -105,7 +106,7 @@ fn duration(text: &str) -> anyhow::Result<Duration> {
     Ok(duration)
 }
 
-pub(crate) fn run(args: &TraceArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &TraceArgs) -> anyhow::Result<ExitCode> {
     let remote = args.connect.open()?;
     let overview = remote.overview()?;
     let members = match args.member {

@@ -2,10 +2,11 @@
 
 use std::io;
 
-use crate::database::storage::Disk;
-use crate::disk::ReportingDisk;
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::progress::{Progress, Unit};
+use zkd_core::database::storage::Disk;
+use zkd_io::disk::ReportingDisk;
+use zkd_io::terminal::interrupt::Interrupt;
+
+use crate::progress::{Progress, Unit};
 
 pub(super) fn watch_disk<'d>(disk: &'d dyn Disk, action: &str, interrupt: &Interrupt) -> ReportingDisk<'d> {
     let (mut progress, interrupt) = (Progress::start(action, Unit::Bytes, None), interrupt.clone());

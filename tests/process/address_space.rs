@@ -1,6 +1,6 @@
 //! Servers under `ulimit -v` and `ulimit -d`.
 
-use zkd::wire::proto::ErrorCode;
+use zkd_core::wire::proto::ErrorCode;
 
 use crate::support::{ADMIN_SERVER, Server, eventually};
 

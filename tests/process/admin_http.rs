@@ -81,13 +81,16 @@ fn a_failed_restore_returns_the_reason_and_does_not_use_up_the_rate_limit() {
 fn a_restore_ends_all_sessions_so_that_a_released_lock_does_not_come_back() {
     let (server, address) = with_admin("");
     let mut holder = server.connect();
-    holder.create_with("/lock", "", EPHEMERAL, zkd::wire::proto::OPEN_ACL).expect("created");
+    holder.create_with("/lock", "", EPHEMERAL, zkd_core::wire::proto::OPEN_ACL).expect("created");
     let (_, snapshot) = ask(address, "GET", "snapshot", b"");
     holder.delete("/lock").expect("released");
     assert_eq!(ask(address, "POST", "restore", &snapshot).0, 200);
     let mut other = eventually("the server serves again", || Client::connect(server.client_address()).ok());
     other.create("/lock", "").expect("it is free");
-    assert_eq!(holder.reconnect(server.client_address()).err(), Some(zkd::wire::proto::ErrorCode::SESSION_EXPIRED));
+    assert_eq!(
+        holder.reconnect(server.client_address()).err(),
+        Some(zkd_core::wire::proto::ErrorCode::SESSION_EXPIRED)
+    );
 }
 
 #[test]

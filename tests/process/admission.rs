@@ -1,14 +1,13 @@
 //! Who gets in at the ports between servers, and what the commands say about that.
 
-use std::fs;
 use std::process::Command;
-use std::thread;
+use std::{fs, thread};
 
 use jiff::{SignedDuration, Timestamp};
 use rcgen::ExtendedKeyUsagePurpose;
 use rustix::process::Signal;
 use serde_json::Value;
-use zkd::wire::ids::Sid;
+use zkd_core::wire::ids::Sid;
 
 use crate::members::{expect, member};
 use crate::support::hosts::has_own_hosts;

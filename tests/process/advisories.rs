@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{Acl, AclBytes, ErrorCode, OpCode, Perms};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{Acl, AclBytes, ErrorCode, OpCode, Perms};
 
 use crate::multi_read_limits::read_many_times;
 use crate::support::site::said;

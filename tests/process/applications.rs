@@ -5,9 +5,9 @@ use std::process::Stdio;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use zkd::client::{CreateMode, Watch};
-use zkd::database::auth::digest_id;
-use zkd::wire::proto::ErrorCode;
+use zkd_client::{CreateMode, Watch};
+use zkd_core::database::auth::digest_id;
+use zkd_core::wire::proto::ErrorCode;
 
 use crate::support::site::{Site, said};
 use crate::support::{ADMIN_SERVER, Server, eventually, zkd};

@@ -1,25 +1,24 @@
 //! `zkd backup`: what it copies from running servers, how it goes on after crashes, and what it refuses.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use jiff::Timestamp;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use zkd::database::auth::AuthConfig;
-use zkd::database::storage::Disk;
-use zkd::database::tree::TreeOptions;
-use zkd::disk::{Directories, ReadOnlyDisk, load_database_until};
-use zkd::replication::peer::DatabaseLoader;
-use zkd::tools::backup::store::Location;
-use zkd::tools::offline::PointInTime;
-use zkd::wire::ids::Zxid;
+use zkd_core::database::auth::AuthConfig;
+use zkd_core::database::storage::Disk;
+use zkd_core::database::tree::TreeOptions;
+use zkd_core::replication::peer::DatabaseLoader;
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::{Directories, ReadOnlyDisk, load_database_until};
+use zkd_tools::backup::store::Location;
+use zkd_tools::offline::PointInTime;
 
 use crate::support::{self, ADMIN_SERVER, Client, Server, TIMEOUT, admin_address, ask_admin, binary, eventually};
 

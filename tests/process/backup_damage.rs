@@ -6,7 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use tempfile::TempDir;
-use zkd::tools::backup::store::{Backup, Location};
+use zkd_tools::backup::store::{Backup, Location};
 
 use crate::backup::{Continuous, files_in, text, with_admin};
 use crate::support::{Client, Server, eventually, succeed, zkd};

@@ -1,12 +1,11 @@
 //! `txn_log` and `snapshot_file` of the admin server, from which backups are made.
 
-use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::FileExt;
-use std::thread;
+use std::{fs, thread};
 
-use zkd::database::storage::txn_log::{LogReader, LogStep};
-use zkd::wire::ids::Zxid;
+use zkd_core::database::storage::txn_log::{LogReader, LogStep};
+use zkd_core::wire::ids::Zxid;
 
 use crate::support::{ADMIN_SERVER, Answer, Client, Ensemble, Server, admin_address, ask_admin, eventually};
 

@@ -9,7 +9,7 @@ use std::process::{Output, Stdio};
 use age::secrecy::ExposeSecret;
 use flate2::read::GzDecoder;
 use tempfile::TempDir;
-use zkd::tools::backup::store::{Backup, Location};
+use zkd_tools::backup::store::{Backup, Location};
 
 use crate::support::{ADMIN_SERVER, Server, admin_address, command, eventually, succeed, zkd};
 

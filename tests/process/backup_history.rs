@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::Value;
-use zkd::wire::ids::Sid;
+use zkd_core::wire::ids::Sid;
 
 use crate::backup::{Continuous, files_in, list, now, purge, text, with_admin};
 use crate::support::{ADMIN_SERVER, Client, Ensemble, Server, admin_address, eventually, succeed, zkd};

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
-use zkd::wire::ids::{Sid, Zxid};
+use zkd_core::wire::ids::{Sid, Zxid};
 
 use crate::support::{ADMIN_SERVER, Ensemble, Server, admin_address, ask_admin, eventually, succeed, zkd};
 

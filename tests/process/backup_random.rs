@@ -11,11 +11,11 @@ use std::time::Duration;
 use std::{env, fs, thread};
 
 use tempfile::TempDir;
-use zkd::database::auth::AuthConfig;
-use zkd::database::tree::TreeOptions;
-use zkd::disk::{Directories, ReadOnlyDisk, load_database_until};
-use zkd::replication::peer::DatabaseLoader;
-use zkd::wire::ids::Zxid;
+use zkd_core::database::auth::AuthConfig;
+use zkd_core::database::tree::TreeOptions;
+use zkd_core::replication::peer::DatabaseLoader;
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::{Directories, ReadOnlyDisk, load_database_until};
 
 use crate::backup::{files_in, now, purge, text, with_admin};
 use crate::support::{Client, Server, command, zkd};

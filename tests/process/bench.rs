@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use zkd::wire::proto::ErrorCode;
+use zkd_core::wire::proto::ErrorCode;
 
 use crate::support::{Server, binary, zkd};
 

@@ -1,7 +1,7 @@
 //! What ClickHouse asks of its own ClickHouse Keeper, and gets from zkd as well.
 
-use zkd::wire::jute::{JuteWrite, buffer, int, text, vector};
-use zkd::wire::proto::{ErrorCode, MultiHeader, OPEN_ACL, OpCode, Stat};
+use zkd_core::wire::jute::{JuteWrite, buffer, int, text, vector};
+use zkd_core::wire::proto::{ErrorCode, MultiHeader, OPEN_ACL, OpCode, Stat};
 
 use crate::support::{Client, Ensemble, Server};
 

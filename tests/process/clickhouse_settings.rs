@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{OPEN_ACL, OpCode};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{OPEN_ACL, OpCode};
 
 use crate::support::{Ensemble, Server, TIMEOUT, eventually};
 

@@ -2,10 +2,10 @@
 
 use std::sync::mpsc::{Receiver, channel};
 
-use zkd::client::{
+use zkd_client::{
     Client, ClientError, CreateMode, EventKind, KeeperState, Op, Options, SessionState, Watch, WatchedEvent,
 };
-use zkd::wire::proto::{AddWatchMode, ErrorCode, OPEN_ACL};
+use zkd_core::wire::proto::{AddWatchMode, ErrorCode, OPEN_ACL};
 
 use crate::support::Server;
 

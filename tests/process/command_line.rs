@@ -1,18 +1,17 @@
 //! One grammar for all commands that talk to servers: any address, TLS, logins, JSON, and the spellings of earlier releases.
 
-use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Output;
 use std::sync::mpsc::{Receiver, channel};
-use std::thread;
 use std::time::Instant;
+use std::{fs, thread};
 
 use serde_json::Value;
-use zkd::database::auth::digest_id;
-use zkd::wire::ids::Sid;
-use zkd::wire::proto::OPEN_ACL;
+use zkd_core::database::auth::digest_id;
+use zkd_core::wire::ids::Sid;
+use zkd_core::wire::proto::OPEN_ACL;
 
 use crate::support::{
     ADMIN_SERVER, EPHEMERAL, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, command, eventually, succeed, zkd,

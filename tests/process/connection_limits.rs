@@ -1,7 +1,7 @@
 //! `maxClientCnxns` and `maxCnxns`, when a NAT has forgotten its connections without closing them.
 
-use zkd::wire::ids::Zxid;
-use zkd::wire::proto::ErrorCode;
+use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::proto::ErrorCode;
 
 use crate::support::{Client, Server, eventually};
 

@@ -5,7 +5,7 @@ mod lost_files;
 use std::sync::mpsc;
 use std::thread;
 
-use zkd::wire::proto::{ErrorCode, OPEN_ACL};
+use zkd_core::wire::proto::{ErrorCode, OPEN_ACL};
 
 use crate::support::{EPHEMERAL, Ensemble, Server, eventually};
 

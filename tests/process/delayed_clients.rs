@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{ErrorCode, OPEN_ACL, OpCode, ReplyHeader};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{ErrorCode, OPEN_ACL, OpCode, ReplyHeader};
 
 use crate::support::{Client, EPHEMERAL, Ensemble, Server, eventually, path_body};
 

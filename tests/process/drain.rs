@@ -4,14 +4,15 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddrV4, TcpStream};
 use std::process::{Output, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use zkd::wire::ids::{SessionId, Sid};
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{AddWatchMode, ErrorCode, OPEN_ACL, OpCode};
+use zkd_core::wire::ids::{SessionId, Sid};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{AddWatchMode, ErrorCode, OPEN_ACL, OpCode};
 
 use crate::support::{
     ADMIN_SERVER, Client, EPHEMERAL, Ensemble, Server, admin_address, command, eventually, path_body, zkd,

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use zkd::wire::ids::{SessionId, Sid, Zxid};
-use zkd::wire::proto::{ErrorCode, PASSWORD_LENGTH};
+use zkd_core::wire::ids::{SessionId, Sid, Zxid};
+use zkd_core::wire::proto::{ErrorCode, PASSWORD_LENGTH};
 
 use crate::support::{Client, Ensemble, Server, eventually};
 

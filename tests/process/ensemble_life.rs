@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use std::net::SocketAddrV4;
 use std::process::{Child, Command};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use std::{fs, thread};
 
 use rustix::process::Signal;
 use serde_json::Value;
-use zkd::wire::ids::Zxid;
-use zkd::wire::proto::ErrorCode;
+use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::proto::ErrorCode;
 
 use crate::support::site::{Site, StopFlag, said};
 use crate::support::{Client, Server, eventually};

@@ -7,8 +7,8 @@ use std::process::{Child, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-use zkd::client::{Client, CreateMode, Options, Watch};
-use zkd::wire::proto::{Acl, Perms};
+use zkd_client::{Client, CreateMode, Options, Watch};
+use zkd_core::wire::proto::{Acl, Perms};
 
 use crate::support::{Server, command, eventually, succeed, zkd};
 

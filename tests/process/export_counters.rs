@@ -1,7 +1,7 @@
 //! Versions and sequence numbers survive `zkd export` and `zkd import`, and the requests with which zkd raises them.
 
-use zkd::client::{Client, ClientError, CreateMode, Op, Watch};
-use zkd::wire::proto::{Acl, ErrorCode, Perms};
+use zkd_client::{Client, ClientError, CreateMode, Op, Watch};
+use zkd_core::wire::proto::{Acl, ErrorCode, Perms};
 
 use crate::export::{ImportFile, address, client, znodes};
 use crate::support::{Ensemble, Server, succeed, zkd};

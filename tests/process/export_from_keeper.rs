@@ -8,10 +8,10 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::jute::{JuteWrite, text};
-use zkd::wire::path::split;
-use zkd::wire::proto::{
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::jute::{JuteWrite, text};
+use zkd_core::wire::path::split;
+use zkd_core::wire::proto::{
     Acl, AclBytes, ConnectResponse, ErrorCode, OpCode, Perms, ReplyHeader, RequestHeader, Stat, end_frame, start_frame,
     start_reply,
 };

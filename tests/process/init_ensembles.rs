@@ -1,8 +1,7 @@
 //! Rights and certificates in ensembles from `zkd init`.
 
 use std::os::unix::fs::symlink;
-use std::process::Command;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI32};
 use std::time::Duration;
@@ -10,8 +9,8 @@ use std::{fs, thread};
 
 use rustix::process::Signal;
 use x509_parser::pem::Pem;
-use zkd::client::{CreateMode, Watch};
-use zkd::wire::proto::ErrorCode;
+use zkd_client::{CreateMode, Watch};
+use zkd_core::wire::proto::ErrorCode;
 
 use crate::support::hosts::{has_own_hosts, resolve_host_names};
 use crate::support::site::{SERVERS_MAX, Site, StopFlag, copy_files, said};

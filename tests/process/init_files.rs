@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 use tempfile::TempDir;
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::Pem;
-use zkd::config::{Config, parse_properties};
+use zkd_core::config::{Config, parse_properties};
 
 use crate::support::hosts::resolve_host_names;
 use crate::support::{binary, command};

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
-use zkd::wire::proto::{ErrorCode, OpCode};
+use zkd_core::wire::proto::{ErrorCode, OpCode};
 
 use crate::support::{Server, binary, eventually};
 

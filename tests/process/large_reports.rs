@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use serde_json::{Value, json};
-use zkd::wire::jute::{JuteWrite, text, vector};
-use zkd::wire::proto::{OPEN_ACL, OpCode};
+use zkd_core::wire::jute::{JuteWrite, text, vector};
+use zkd_core::wire::proto::{OPEN_ACL, OpCode};
 
 use crate::support::{ADMIN_SERVER, Client, EPHEMERAL, Server, TIMEOUT, admin_address, ask_admin, eventually};
 

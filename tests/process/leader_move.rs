@@ -1,12 +1,12 @@
 //! `zkd leader move` and `leaderPriority`.
 
-use std::fs;
 use std::process::Output;
-use std::sync::atomic::{AtomicBool, AtomicI32, Ordering::Relaxed};
-use std::thread;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicI32};
+use std::{fs, thread};
 
 use serde_json::Value;
-use zkd::wire::ids::Sid;
+use zkd_core::wire::ids::Sid;
 
 use crate::support::{ADMIN_SERVER, Ensemble, Server, eventually, zkd};
 

@@ -1,13 +1,13 @@
 //! `zkd member list`, `add`, `remove` and `replace`.
 
 use std::cell::OnceCell;
-use std::fs;
 use std::net::{SocketAddr, TcpListener};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::thread;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::{fs, thread};
 
 use serde_json::{Value, json};
-use zkd::wire::ids::Sid;
+use zkd_core::wire::ids::Sid;
 
 use crate::backup::{Continuous, text};
 use crate::support::{
@@ -71,7 +71,7 @@ fn the_leader_is_replaced_under_writes_by_a_command_that_was_interrupted() {
     let mut new = Server::new("");
     let entry = new.member_line(Sid(4));
     let mut holder = ensemble[second].connect();
-    holder.create_with("/lock", "", EPHEMERAL, zkd::wire::proto::OPEN_ACL).expect("created");
+    holder.create_with("/lock", "", EPHEMERAL, zkd_core::wire::proto::OPEN_ACL).expect("created");
 
     let (is_over, count) = (AtomicBool::new(false), AtomicUsize::new(0));
     let mut writer = ensemble[first].connect();

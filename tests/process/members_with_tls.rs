@@ -5,7 +5,7 @@ use std::fs;
 
 use rcgen::ExtendedKeyUsagePurpose;
 use rustix::process::Signal;
-use zkd::wire::ids::Sid;
+use zkd_core::wire::ids::Sid;
 
 use crate::members::{expect, member};
 use crate::support::hosts::has_own_hosts;

@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use zkd::apache::migrate::{CheckArgs, MigrationReport, check};
+use zkd_tools::migrate::{CheckArgs, MigrationReport, check};
 
 /// The names, times and content of all files in a directory.
 fn state(dir: &Path) -> BTreeMap<PathBuf, (i64, i64, Vec<u8>)> {

@@ -11,9 +11,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, SystemTime};
 
 use tempfile::TempDir;
-use zkd::apache::migrate::{CheckArgs, MigrationReport, check, fix};
-use zkd::config::{Config, Key, SettingEffect, SettingOrigin};
-use zkd::database::auth::digest_id;
+use zkd_core::config::{Config, Key, SettingEffect, SettingOrigin};
+use zkd_core::database::auth::digest_id;
+use zkd_tools::migrate::{CheckArgs, MigrationReport, check, fix};
 
 use crate::migrate::sample;
 use crate::shared_settings::with_stored;

@@ -68,7 +68,8 @@ fn data_under_another_spelling_are_found_and_open_after_a_move() {
 fn a_member_is_told_where_its_data_are_and_not_that_myid_is_missing() {
     let mut server = server_with_data("dataDir", REPLACED);
     fs::write(directory(&server, REPLACED).join("myid"), "1").expect("myid is written");
-    let members = server.member_line(zkd::wire::ids::Sid(1)) + "standaloneEnabled=false\ninitLimit=10\nsyncLimit=5\n";
+    let members =
+        server.member_line(zkd_core::wire::ids::Sid(1)) + "standaloneEnabled=false\ninitLimit=10\nsyncLimit=5\n";
     configure(&server, &[members.as_bytes(), b"dataDir=donn\xe9es\n"].concat());
     assert_refuses(&mut server, "dataDir", "données", REPLACED, FIRST_RELEASE);
 }

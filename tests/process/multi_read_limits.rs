@@ -1,7 +1,7 @@
 //! The limits of Apache 3.10 for a multiRead.
 
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{ErrorCode, MultiHeader, OpCode};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{ErrorCode, MultiHeader, OpCode};
 
 use crate::support::{Client, Server};
 

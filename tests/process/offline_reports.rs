@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Output;
 
-use zkd::wire::proto::OPEN_ACL;
+use zkd_core::wire::proto::OPEN_ACL;
 
 use crate::support::{Client, EPHEMERAL, Server, command};
 

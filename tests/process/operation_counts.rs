@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{ErrorCode, OPEN_ACL, OpCode};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{ErrorCode, OPEN_ACL, OpCode};
 
 use crate::support::Server;
 

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use zkd::wire::ids::Sid;
-use zkd::wire::proto::OPEN_ACL;
+use zkd_core::wire::ids::Sid;
+use zkd_core::wire::proto::OPEN_ACL;
 
 use crate::support::{ADMIN_SERVER, EPHEMERAL, Ensemble, Server, admin_address, ask_admin, eventually, succeed, zkd};
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use rustix::process::Signal;
-use zkd::wire::ids::Sid;
-use zkd::wire::proto::OpCode;
+use zkd_core::wire::ids::Sid;
+use zkd_core::wire::proto::OpCode;
 
 use crate::support::{Client, Ensemble, Server, eventually, path_body, zkd};
 

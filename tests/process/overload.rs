@@ -1,8 +1,8 @@
 //! Clients that ask for more than a server has.
 
 use rustix::process::Signal;
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{ErrorCode, MultiHeader, OpCode, RequestHeader};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{ErrorCode, MultiHeader, OpCode, RequestHeader};
 
 use crate::support::{Ensemble, Server, eventually, path_body, zkd};
 
@@ -46,7 +46,7 @@ fn a_tree_above_half_of_the_memory_stays_writable_after_an_upgrade_but_not_after
     let mut server = Server::standalone("memoryMaxBytes=32M\n");
     let fill = |server: &Server, most| {
         let (mut client, data) = (server.connect(), "x".repeat(250_000));
-        (0..most).take_while(|_| client.create_with("/n", &data, 2, zkd::wire::proto::OPEN_ACL).is_ok()).count()
+        (0..most).take_while(|_| client.create_with("/n", &data, 2, zkd_core::wire::proto::OPEN_ACL).is_ok()).count()
     };
     assert_eq!(fill(&server, 100), 67, "16 MiB");
     for (lines, most, accepted) in [("", 100, 0), ("dataMaxBytes=off\n", 4, 4), ("", 100, 6)] {
@@ -177,14 +177,14 @@ fn an_operator_is_warned_before_sequence_numbers_run_out() {
     client.create("/queue", "").expect("created");
     let mut raise = Vec::new();
     MultiHeader { op: OpCode::CREATE, done: false, error: -1 }.encode(&mut raise);
-    raise.ustring(&format!("{}/queue/n1932735274", zkd::wire::path::RAISE_COUNTER));
+    raise.ustring(&format!("{}/queue/n1932735274", zkd_core::wire::path::RAISE_COUNTER));
     raise.buffer(None);
-    raise.extend_from_slice(zkd::wire::proto::OPEN_ACL.as_bytes());
+    raise.extend_from_slice(zkd_core::wire::proto::OPEN_ACL.as_bytes());
     raise.int(0);
     MultiHeader::END.encode(&mut raise);
     client.request(OpCode::MULTI, &raise).expect("raised");
     for warnings in [0, 1] {
-        client.create_with("/queue/n", "", 2, zkd::wire::proto::OPEN_ACL).expect("created");
+        client.create_with("/queue/n", "", 2, zkd_core::wire::proto::OPEN_ACL).expect("created");
         assert_eq!(metric(&server, "zk_sequence_number_warnings"), Some(warnings));
     }
     eventually("the status names the znode", || {

@@ -4,9 +4,9 @@ use std::fs;
 
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use zkd::database::auth::{AuthConfig, SavedSettings};
-use zkd::security::ClientTls;
-use zkd::wire::ids::SessionId;
+use zkd_core::database::auth::{AuthConfig, SavedSettings};
+use zkd_core::wire::ids::SessionId;
+use zkd_io::security::tls::ClientTls;
 
 use crate::support::eventually;
 use crate::support::site::{Site, said};
@@ -363,7 +363,7 @@ fn a_key_is_replaced_without_an_outage() {
     let stolen = fs::read(&key).unwrap();
     site.succeed("cert renew ann");
     let session = site.connect("ann");
-    session.create("/lock", None, zkd::client::CreateMode::Ephemeral).wait().unwrap();
+    session.create("/lock", None, zkd_client::CreateMode::Ephemeral).wait().unwrap();
     site.succeed("cert revoke ann --older");
     assert_eq!(eventually("its session is back", || session.get_ephemerals("/").wait().ok()), ["/lock"]);
     fs::write(key, stolen).unwrap();

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use zkd::wire::ids::Sid;
+use zkd_core::wire::ids::Sid;
 
 use crate::support::{
     ADMIN_SERVER, Client, Ensemble, Server, admin_address, binary, command, eventually, succeed, zkd,

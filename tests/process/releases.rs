@@ -10,7 +10,7 @@ use std::process::Stdio;
 
 use regex_lite::Regex;
 use serde_json::Value;
-use zkd::config::{Config, SettingEffect};
+use zkd_core::config::{Config, SettingEffect};
 
 use crate::support::{ADMIN_SERVER, Ensemble, Server, TIMEOUT, admin_address, command, succeed, zkd};
 

@@ -6,12 +6,12 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 
 use serde_json::{Value, json};
-use zkd::config::{SaslCredentials, Secret};
-use zkd::database::auth::digest_id;
-use zkd::database::auth::sasl::{NonceGenerator, SaslService, respond_to_challenge};
-use zkd::wire::ids::Sid;
-use zkd::wire::jute::{JuteWrite, buffer};
-use zkd::wire::proto::{ErrorCode, OPEN_ACL, OpCode, READ_ACL};
+use zkd_core::config::{SaslCredentials, Secret};
+use zkd_core::database::auth::digest_id;
+use zkd_core::database::auth::sasl::{NonceGenerator, SaslService, respond_to_challenge};
+use zkd_core::wire::ids::Sid;
+use zkd_core::wire::jute::{JuteWrite, buffer};
+use zkd_core::wire::proto::{ErrorCode, OPEN_ACL, OpCode, READ_ACL};
 
 use crate::support::{
     ADMIN_SERVER, Client, EPHEMERAL, Ensemble, PERSISTENT, Server, command, eventually, succeed, zkd,
@@ -58,8 +58,8 @@ fn watch(client: &mut Client, path: &str) -> Result<(), ErrorCode> {
 
 #[test]
 fn log_filters_name_the_modules_of_a_server_without_their_folders() {
-    const MEMORY_LIMIT: &str = "INFO zkd::server::node::memory_watch: memory limit";
-    const FILES_COMPLETE: &str = "INFO zkd::server::node::file_watch: the files are complete again";
+    const MEMORY_LIMIT: &str = "INFO zkd_server::node::memory_watch: memory limit";
+    const FILES_COMPLETE: &str = "INFO zkd_server::node::file_watch: the files are complete again";
     let mut server = Server::new("");
     server.set_variable("RUST_LOG", "error,zkd::server::node::memory_watch=info");
     server.start();

@@ -1,17 +1,16 @@
 //! `zkd restore` and `zkd recover`: the databases that they write, and the servers and clients that go on with them.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::thread;
+use std::{fs, thread};
 
-use zkd::tools::offline::zoned_time;
-use zkd::wire::ids::{Sid, Zxid};
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{Acl, AclBytes, OPEN_ACL, OpCode, Perms, Stat};
+use zkd_core::wire::ids::{Sid, Zxid};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{Acl, AclBytes, OPEN_ACL, OpCode, Perms, Stat};
+use zkd_tools::offline::zoned_time;
 
 use crate::backup::with_admin;
 use crate::support::{Client, Ensemble, Server, binary, eventually, succeed, zkd};

@@ -1,10 +1,10 @@
-//! Bits that flip in the files of real servers. The rules of a repair are in `tests/scenario/repair_*.txt`.
+//! Bits that flip in the files of real servers. The rules of a repair are in `src/core/tests/scenario/repair_*.txt`.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use zkd::wire::ids::Sid;
+use zkd_core::wire::ids::Sid;
 
 use crate::support::{Ensemble, Server, eventually};
 

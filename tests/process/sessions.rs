@@ -3,9 +3,9 @@
 use std::thread;
 
 use serde_json::{Value, json};
-use zkd::wire::ids::Sid;
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{ErrorCode, OPEN_ACL, OpCode};
+use zkd_core::wire::ids::Sid;
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{ErrorCode, OPEN_ACL, OpCode};
 
 use crate::support::{ADMIN_SERVER, Client, EPHEMERAL, Ensemble, Server, admin_address, ask_admin, eventually, zkd};
 

@@ -2,14 +2,14 @@
 
 use std::fs;
 
-use zkd::database::auth::digest_id;
-use zkd::database::pipeline::Database;
-use zkd::database::tree::{SettingsZnode, Tree, TreeOptions};
-use zkd::disk::{Directories, RealDisk};
-use zkd::operations::new_database::write_new_database;
-use zkd::wire::ids::{SessionId, Sid, Zxid};
-use zkd::wire::proto::{AclBytes, ErrorCode, OPEN_ACL, OpCode, READ_ACL};
-use zkd::wire::txn::{CreateKind, CreateTxn, SetAclTxn, Txn, TxnHeader};
+use zkd_core::database::auth::digest_id;
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::tree::{SettingsZnode, Tree, TreeOptions};
+use zkd_core::operations::new_database::write_new_database;
+use zkd_core::wire::ids::{SessionId, Sid, Zxid};
+use zkd_core::wire::proto::{AclBytes, ErrorCode, OPEN_ACL, OpCode, READ_ACL};
+use zkd_core::wire::txn::{CreateKind, CreateTxn, SetAclTxn, Txn, TxnHeader};
+use zkd_io::disk::{Directories, RealDisk};
 
 use crate::support::site::said;
 use crate::support::{

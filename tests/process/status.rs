@@ -4,7 +4,7 @@ use std::path::Path;
 
 use rustix::process::Signal;
 use serde_json::Value;
-use zkd::wire::ids::Sid;
+use zkd_core::wire::ids::Sid;
 
 use crate::support::{ADMIN_SERVER, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, eventually, zkd};
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-use zkd::wire::ids::Sid;
+use zkd_core::wire::ids::Sid;
 
 use crate::support::{Server, TIMEOUT};
 

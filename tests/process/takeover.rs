@@ -4,7 +4,7 @@ use std::fs;
 use std::net::{Ipv6Addr, TcpListener, TcpStream};
 use std::process::Command;
 
-use zkd::wire::ids::Sid;
+use zkd_core::wire::ids::Sid;
 
 use crate::support::{Ensemble, Server, binary, eventually};
 

@@ -6,7 +6,7 @@ use std::thread;
 
 use serde_json::Value;
 #[cfg(target_os = "linux")]
-use zkd::wire::proto::ErrorCode;
+use zkd_core::wire::proto::ErrorCode;
 
 use crate::support::{ADMIN_SERVER, EPHEMERAL, Ensemble, Server, admin_address, ask_admin, eventually, succeed};
 
@@ -23,7 +23,7 @@ fn with_one_thread_or_many_clients_read_their_writes_and_outlast_the_leader() {
         assert_eq!(metric(&ensemble[leader], "client_threads"), count);
         let follower = ensemble.sids().find(|sid| *sid != leader).expect("a follower");
         let mut holder = ensemble[follower].connect();
-        holder.create_with("/lock", "", EPHEMERAL, zkd::wire::proto::OPEN_ACL).expect("created");
+        holder.create_with("/lock", "", EPHEMERAL, zkd_core::wire::proto::OPEN_ACL).expect("created");
         thread::scope(|scope| {
             for (number, sid) in ensemble.sids().chain(ensemble.sids()).enumerate() {
                 let mut client = ensemble[sid].connect();

@@ -10,7 +10,7 @@ use rustix::fs::{Mode, OFlags, open};
 use rustix::process::Signal;
 use rustix::termios::{Winsize, tcsetwinsize};
 use serde_json::Value;
-use zkd::wire::ids::Sid;
+use zkd_core::wire::ids::Sid;
 
 use crate::support::{ADMIN_SERVER, Client, Ensemble, Server, admin_address, binary, eventually, succeed, zkd};
 

@@ -4,9 +4,9 @@ use std::io::{BufRead, BufReader, Lines, Read};
 use std::process::{Child, ChildStderr, ChildStdout, Stdio};
 
 use serde_json::Value;
-use zkd::wire::ids::Sid;
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{ErrorCode, MultiHeader, OPEN_ACL, OpCode};
+use zkd_core::wire::ids::Sid;
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{ErrorCode, MultiHeader, OPEN_ACL, OpCode};
 
 use crate::support::{ADMIN_SERVER, Client, Ensemble, Server, admin_address, ask_admin, command, eventually, zkd};
 

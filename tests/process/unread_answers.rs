@@ -1,7 +1,7 @@
 //! Clients that request much and do not read the answers: the server limits its memory.
 
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{ErrorCode, MultiHeader, OpCode};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{ErrorCode, MultiHeader, OpCode};
 
 use crate::support::{Server, eventually, path_body};
 

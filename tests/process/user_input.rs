@@ -7,8 +7,8 @@ use std::process::{Output, Stdio};
 use flate2::write::GzEncoder;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
-use zkd::client::Watch;
-use zkd::tools::transfer::check_export;
+use zkd_client::Watch;
+use zkd_tools::transfer::check_export;
 
 use crate::backup::with_admin;
 use crate::export::{ImportFile, address, client};

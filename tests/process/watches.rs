@@ -1,7 +1,7 @@
 //! Watch events after a reconnect.
 
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{Acl, AclBytes, EventType, OpCode, Perms};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{Acl, AclBytes, EventType, OpCode, Perms};
 
 use crate::support::{PERSISTENT, Server};
 

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use regex_lite::{Captures, Regex};
 
 use crate::texts::texts;
-use crate::{complain, root};
+use crate::{complain, is_in_program, root};
 
 const PAGES: [&str; 2] = ["docs/log-messages.md", "docs/backup.md"];
 /// Stands for a value, in messages and in quotes.
@@ -129,7 +129,7 @@ fn the_manual_explains_each_warning_and_error() {
     let read = |page: &str| fs::read_to_string(root().join(page)).unwrap();
     let quotes = quotes(&PAGES.map(read).concat());
     let mut sources = texts();
-    sources.retain(|text| text.path.starts_with("src"));
+    sources.retain(|text| is_in_program(&text.path));
     let all_code: String = sources.iter().map(|source| source.text.as_str()).collect();
 
     let mut count = 0;

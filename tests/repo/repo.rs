@@ -10,12 +10,18 @@ use std::path::Path;
 
 /// The root of the repository.
 fn root() -> &'static Path {
-    let core = Path::new(env!("CARGO_MANIFEST_DIR"));
-    core.ancestors().nth(2).expect("the core is in src/core")
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    package.ancestors().nth(2).expect("this package is tests/repo")
 }
 
 /// Fails if there are complaints, and lists all of them under `rule`.
 #[track_caller]
 fn complain(rule: &str, complaints: &[String]) {
     assert!(complaints.is_empty(), "{rule}:\n  {}", complaints.join("\n  "));
+}
+
+/// Whether a path from the root lies in `src`, but not among a crate's test programs or benchmarks.
+fn is_in_program(path: &Path) -> bool {
+    let in_crate = path.iter().nth(2);
+    path.starts_with("src") && !in_crate.is_some_and(|folder| folder == "tests" || folder == "benches")
 }

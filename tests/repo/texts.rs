@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use crate::root;
 
 /// The files and directories to check, relative to the root. Recorded traffic and data is not included.
-const PLACES: [&str; 10] =
-    ["src", "tests", "scripts", "examples", "benches", "fuzz/fuzz_targets", "conf", "docs", "Dockerfile", ""];
+const PLACES: [&str; 9] =
+    ["src", "tests", "scripts", "examples", "fuzz/fuzz_targets", "conf", "docs", "Dockerfile", ""];
 const TEXTS: [&str; 9] = ["rs", "md", "txt", "py", "pml", "toml", "cfg", "service", ""];
 
 pub(crate) struct Text {

@@ -1,65 +1,37 @@
-//! Checks that the code keeps to ARCHITECTURE.md: modules import only from lower layers, the sans-I/O core does no I/O, and every
+//! Checks what the compiler cannot: that the sans-I/O core keeps the order of its modules and does no I/O, and that every
 //! file begins with a description.
 
 use std::fs;
 use std::path::PathBuf;
 
-use crate::{complain, root};
+use crate::{complain, is_in_program, root};
 
-/// The layers from the bottom up: a module may import only from those before it. A module belongs to the longest path that
-/// contains it.
-const LAYERS: &[&str] = &[
-    "logging",
-    "time",
-    "backoff",
-    "wire::ids",
-    "wire::id_table",
-    "wire::path",
-    "wire::text",
-    "wire::jute",
-    "wire::proto",
-    "wire::txn",
-    "wire::kerberos",
-    "events",
-    "config",
-    "metrics",
-    "database::tree",
-    "database::watch",
-    "database::session",
-    "database::auth",
-    "database::storage",
-    "database::pipeline",
-    "replication::zab",
-    "replication::peer",
-    "operations",
-    FIRST_WITH_IO,
-    "free_pages",
-    "jvm_options",
-    "workers",
-    "sockets",
-    "security",
-    "disk",
-    "net",
-    "client",
-    "terminal",
-    "server::recent_events",
-    "server::journal_limit",
-    "server::log_queue",
-    "server::logging",
-    "server::admin",
-    "server::node",
-    "server",
-    "tools::offline",
-    "tools::backup::store",
-    "tools",
-    "tools::init",
-    "tools::cert",
-    "tools::app",
-    "apache",
-    "cli",
+/// The core's modules from the bottom up: one may import only from those before it. A module belongs to the longest path that
+/// contains it. Between the crates, the compiler checks this.
+const CORE_LAYERS: &[&str] = &[
+    "core::time",
+    "core::backoff",
+    "core::wire::ids",
+    "core::wire::id_table",
+    "core::wire::path",
+    "core::wire::text",
+    "core::wire::jute",
+    "core::wire::proto",
+    "core::wire::txn",
+    "core::wire::kerberos",
+    "core::events",
+    "core::config",
+    "core::metrics",
+    "core::database::tree",
+    "core::database::watch",
+    "core::database::session",
+    "core::database::auth",
+    "core::database::storage",
+    "core::database::pipeline",
+    "core::replication::zab",
+    "core::replication::peer",
+    "core::operations",
 ];
-/// The layers before this one are the sans-I/O core.
-const FIRST_WITH_IO: &str = "platform";
 
 /// Words that are forbidden in the sans-I/O core, and what to use instead.
 const FORBIDDEN_IN_CORE: [(&str, &str); 15] = [
@@ -104,8 +76,20 @@ const BYPASSES: [(&str, &str); 5] = [
 ];
 
 /// The modules in which conditions and bindings have to be written out: see CONTRIBUTING.md.
-const PLAIN_MODULES: [&str; 5] =
-    ["replication::peer", "database::pipeline", "database::session", "database::auth", "server::node"];
+const PLAIN_MODULES: [&str; 12] = [
+    "core::config",
+    "core::database::auth",
+    "core::database::pipeline",
+    "core::database::session",
+    "core::database::storage",
+    "core::replication::peer",
+    "core::replication::zab",
+    "server::node",
+    "tools::backup",
+    "tools::offline",
+    "tools::recover",
+    "tools::restore",
+];
 
 struct Source {
     path: PathBuf,
@@ -141,13 +125,10 @@ fn sources() -> Vec<Source> {
                 folders.push(path);
                 continue;
             }
-            if path.extension().is_some_and(|extension| extension == "rs") {
+            let is_rust = path.extension().is_some_and(|extension| extension == "rs");
+            if is_rust && is_in_program(path.strip_prefix(crate::root()).unwrap()) {
                 let name = path.strip_prefix(&root).unwrap().to_str().unwrap();
-                let module = name
-                    .trim_start_matches("core/")
-                    .trim_end_matches(".rs")
-                    .trim_end_matches("/mod")
-                    .replace('/', "::");
+                let module = name.trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::");
                 let text = fs::read_to_string(&path).unwrap();
                 sources.push(Source { path, module, text });
             }
@@ -162,10 +143,10 @@ fn is_within(path: &str, module: &str) -> bool {
 }
 
 fn layer(path: &str) -> Option<usize> {
-    (0..LAYERS.len()).filter(|at| is_within(path, LAYERS[*at])).max_by_key(|at| LAYERS[*at].len())
+    (0..CORE_LAYERS.len()).filter(|at| is_within(path, CORE_LAYERS[*at])).max_by_key(|at| CORE_LAYERS[*at].len())
 }
 
-/// The paths from the crate's root that a line of `module` names with `crate::` or `super::`. A list in braces gives one for each
+/// The paths that a line of the core's `module` names with `crate::` or `super::`. A list in braces gives one for each
 /// of its names.
 fn named_paths(module: &str, line: &str) -> Vec<String> {
     let is_part = |c: char| c.is_alphanumeric() || "_:".contains(c);
@@ -174,7 +155,7 @@ fn named_paths(module: &str, line: &str) -> Vec<String> {
     for word in line.split(|c| !is_part(c)) {
         let rest = word.trim_start_matches("super::");
         let path = match (word.strip_prefix("crate::"), (word.len() - rest.len()) / "super::".len()) {
-            (Some(path), _) => path.to_owned(),
+            (Some(path), _) => format!("core::{path}"),
             (None, 0) => continue,
             (None, ups) => {
                 let ancestors = module.split("::").take(module.split("::").count().saturating_sub(ups));
@@ -191,13 +172,14 @@ fn named_paths(module: &str, line: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_module_is_in_the_list_of_layers() {
-    let has_layers =
-        |module: &str| ["lib", "main"].contains(&module) || LAYERS.iter().any(|path| is_within(path, module));
-    let homeless = |source: &&Source| layer(&source.module).is_none() && !has_layers(&source.module);
+fn every_module_of_the_core_is_in_the_list_of_layers() {
+    let has_layers = |module: &str| module == "core::lib" || CORE_LAYERS.iter().any(|path| is_within(path, module));
+    let homeless = |source: &&Source| {
+        is_within(&source.module, "core") && layer(&source.module).is_none() && !has_layers(&source.module)
+    };
     let complaints: Vec<_> =
         sources().iter().filter(homeless).map(|source| source.path.display().to_string()).collect();
-    complain("modules that LAYERS does not name", &complaints);
+    complain("modules that CORE_LAYERS does not name", &complaints);
 }
 
 #[test]
@@ -216,19 +198,19 @@ fn modules_import_only_from_lower_layers() {
 
 #[test]
 fn imports_are_found_in_each_spelling() {
-    let paths = |line| named_paths("server::admin::view", line);
-    assert_eq!(paths("use crate::server::{node, recent_events};"), ["server::node", "server::recent_events"]);
-    assert_eq!(paths("super::super::node::start(crate::cli::main)"), ["server::node::start", "cli::main"]);
-    assert!(layer("server::node::start") > layer("server::admin::view"));
+    let paths = |line| named_paths("core::database::tree::read", line);
+    assert_eq!(paths("use crate::wire::{ids, path};"), ["core::wire::ids", "core::wire::path"]);
+    assert_eq!(
+        paths("super::super::auth::check(crate::time::Now)"),
+        ["core::database::auth::check", "core::time::Now"]
+    );
+    assert!(layer("core::database::auth::check") > layer("core::database::tree::read"));
 }
 
 #[test]
 fn the_core_uses_no_io_clock_or_randomness() {
     let mut complaints = Vec::new();
-    for source in sources().iter().filter(|source| !source.is_test()) {
-        if source.module == "main" || layer(&source.module) >= layer(FIRST_WITH_IO) {
-            continue;
-        }
+    for source in sources().iter().filter(|source| !source.is_test() && is_within(&source.module, "core")) {
         for (number, line) in source.lines() {
             for (word, instead) in FORBIDDEN_IN_CORE.iter().filter(|(word, _)| line.contains(word)) {
                 complaints.push(format!("{}:{number}: {word}; say {instead}", source.path.display()));
@@ -238,43 +220,10 @@ fn the_core_uses_no_io_clock_or_randomness() {
     complain("I/O in the core", &complaints);
 }
 
-/// The modules that have moved into a folder of `server::node`. Operators' log filters name them without it.
-#[test]
-fn moved_modules_log_with_the_targets_that_filters_name() {
-    let call = regex_lite::Regex::new(r"tracing::\w+!\(\s*(target: LOG_TARGET)?").unwrap();
-    let mut complaints = Vec::new();
-    for source in sources() {
-        let Some(path) = source.module.strip_prefix("server::node::") else { continue };
-        let Some((folder, name)) = path.split_once("::") else { continue };
-        if folder == "autopurge" || !call.is_match(source.code()) {
-            continue;
-        }
-        let definition = format!("const LOG_TARGET: &str = \"zkd::server::node::{name}\";");
-        let all_pass_it = call.captures_iter(source.code()).all(|call| call.get(1).is_some());
-        if !source.code().contains(&definition) || !all_pass_it {
-            complaints.push(format!("{}: {definition}", source.path.display()));
-        }
-    }
-    complain("modules that must pass this target to each log macro", &complaints);
-}
-
-#[test]
-fn the_core_logs_with_the_targets_that_filters_name() {
-    let mut complaints = Vec::new();
-    for source in sources().iter().filter(|source| layer(&source.module) < layer(FIRST_WITH_IO)) {
-        for (number, _) in source.lines().filter(|(_, line)| {
-            line.contains("tracing::") && !line.contains("target:") && *line != "use tracing::Level;"
-        }) {
-            complaints.push(format!("{}:{number}", source.path.display()));
-        }
-    }
-    complain("events that need the macros of src/core/logging.rs", &complaints);
-}
-
 #[test]
 fn only_the_platform_module_uses_calls_of_linux() {
     let mut complaints = Vec::new();
-    for source in sources().iter().filter(|source| !is_within(&source.module, "platform")) {
+    for source in sources().iter().filter(|source| !is_within(&source.module, "io::platform")) {
         for (number, line) in source.lines() {
             // Every system has this flag.
             let line = line.replace("OFlags::DIRECTORY", "");
@@ -283,13 +232,13 @@ fn only_the_platform_module_uses_calls_of_linux() {
             }
         }
     }
-    complain("calls that belong into src/platform, with a fallback", &complaints);
+    complain("calls that belong into src/io/platform, with a fallback", &complaints);
 }
 
 #[test]
 fn threads_and_lookups_go_through_their_modules() {
     let mut complaints = Vec::new();
-    for source in sources().iter().filter(|source| !source.is_test() && source.module != "sockets::resolve") {
+    for source in sources().iter().filter(|source| !source.is_test() && source.module != "io::sockets::resolve") {
         for (number, line) in source.lines() {
             for (word, instead) in BYPASSES.iter().filter(|(word, _)| line.contains(word)) {
                 complaints.push(format!("{}:{number}: {word}; use {instead}", source.path.display()));
@@ -347,7 +296,7 @@ fn only_tests_call_unwrap() {
 #[test]
 fn the_edits_of_planted_bugs_apply_to_the_source() {
     let root = root();
-    let text = fs::read_to_string(root.join("tests/simulation/planted_bugs.toml")).unwrap();
+    let text = fs::read_to_string(root.join("src/core/tests/simulation/planted_bugs.toml")).unwrap();
     let bugs: toml::Table = text.parse().unwrap();
     let mut complaints = Vec::new();
     for bug in bugs["bug"].as_array().unwrap() {
@@ -362,11 +311,17 @@ fn the_edits_of_planted_bugs_apply_to_the_source() {
     complain("planted bugs whose edits do not apply", &complaints);
 }
 
-/// The Rust files that their test binary does not declare as a module, and those directly in `tests`.
+/// The Rust files that their test binary does not declare as a module, and those directly in a folder `tests`.
 fn undeclared_rust_tests() -> Vec<String> {
     let mut undeclared = Vec::new();
-    for (folder, main) in [("", ""), ("repo", "repo.rs"), ("core", "core.rs"), ("process", "main.rs")] {
-        let folder = root().join("tests").join(folder);
+    for (folder, main) in [
+        ("tests", ""),
+        ("tests/repo", "repo.rs"),
+        ("tests/process", "main.rs"),
+        ("src/core/tests", ""),
+        ("src/core/tests/core", "main.rs"),
+    ] {
+        let folder = root().join(folder);
         let declarations = fs::read_to_string(folder.join(main)).unwrap_or_default();
         for entry in fs::read_dir(&folder).unwrap() {
             let name = entry.unwrap().file_name().into_string().unwrap();

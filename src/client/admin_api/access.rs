@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::client::overview::server_names;
+use crate::admin_api::overview::server_names;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) enum AccessKind {
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
+pub enum AccessKind {
     Operator,
     Application,
     Revocation,
@@ -18,7 +18,7 @@ pub(crate) enum AccessKind {
 }
 
 impl AccessKind {
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Operator => "operator",
             Self::Application => "application",
@@ -29,23 +29,23 @@ impl AccessKind {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) struct AccessEntry {
-    pub(crate) kind: AccessKind,
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
+pub struct AccessEntry {
+    pub kind: AccessKind,
     /// `SCHEME:NAME` without secrets, or a description of a group.
-    pub(crate) identity: String,
+    pub identity: String,
     /// For a person to read: the setting that it comes from, and what it allows or refuses.
-    pub(crate) details: String,
+    pub details: String,
     /// When a certificate expires, as in RFC 3339.
-    pub(crate) expires: Option<String>,
+    pub expires: Option<String>,
     /// How many clients are connected with a certificate.
-    pub(crate) connections: u64,
+    pub connections: u64,
     /// The members that report it. Empty on a standalone server.
-    pub(crate) servers: Vec<i64>,
+    pub servers: Vec<i64>,
 }
 
 impl AccessEntry {
-    pub(crate) const fn new(kind: AccessKind, identity: String, details: String) -> Self {
+    pub const fn new(kind: AccessKind, identity: String, details: String) -> Self {
         Self { kind, identity, details, expires: None, connections: 0, servers: Vec::new() }
     }
 }
@@ -53,8 +53,8 @@ impl AccessEntry {
 /// What the list answers first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) enum AccessQuestion {
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
+pub enum AccessQuestion {
     Connect,
     Write,
     Download,
@@ -77,22 +77,22 @@ impl AccessQuestion {
 
 /// One member's reason to answer a question with yes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) struct Opening {
-    pub(crate) question: AccessQuestion,
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
+pub struct Opening {
+    pub question: AccessQuestion,
     /// It continues "The server".
-    pub(crate) reason: String,
+    pub reason: String,
 }
 
 /// The answer to a question for the whole ensemble.
 #[derive(Debug, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) struct AccessAnswer {
-    pub(crate) question: AccessQuestion,
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
+pub struct AccessAnswer {
+    pub question: AccessQuestion,
     /// `None` if no member says yes, and some have not told.
-    pub(crate) is_yes: Option<bool>,
+    pub is_yes: Option<bool>,
     /// The question, the answer and its reasons, for a person to read.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 impl AccessAnswer {
@@ -126,20 +126,20 @@ impl AccessAnswer {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) struct AccessList {
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
+pub struct AccessList {
     /// Only in a merged list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) answers: Vec<AccessAnswer>,
+    pub answers: Vec<AccessAnswer>,
     /// Only in one member's list, from 0.6.0 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) openings: Option<Vec<Opening>>,
-    pub(crate) entries: Vec<AccessEntry>,
+    pub openings: Option<Vec<Opening>>,
+    pub entries: Vec<AccessEntry>,
 }
 
 impl AccessList {
     /// Makes one sorted list of those of all members. Each has its ID, and its list if it has responded.
-    pub(crate) fn merge(members: Vec<(Option<i64>, Option<Self>)>) -> Self {
+    pub fn merge(members: Vec<(Option<i64>, Option<Self>)>) -> Self {
         let openings: Vec<_> =
             members.iter().map(|(id, list)| (*id, list.as_ref().and_then(|list| list.openings.as_deref()))).collect();
         let answers = AccessQuestion::ALL.map(|question| AccessAnswer::new(question, &openings)).into();

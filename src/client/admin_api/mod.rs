@@ -1,31 +1,35 @@
 //! The requests and responses of the admin server's actions, for the server, the tools and the console. docs/admin-api.md describes
-//! their fields.
+//! their fields. [`http_client`] sends them, and [`overview`] asks all members for their state.
 
-pub(crate) mod access;
-pub(crate) mod parameters;
-pub(crate) mod rebalance;
-pub(crate) mod sessions;
-pub(crate) mod top;
+#![expect(missing_docs, reason = "docs/admin-api.md describes the fields")]
+
+pub mod access;
+pub mod http_client;
+pub mod overview;
+pub mod parameters;
+pub mod rebalance;
+pub mod sessions;
+pub mod top;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use zkd_core::config::{ConfigChanges, SettingOrigin, exact_size};
+use zkd_core::database::pipeline::TraceKind;
+use zkd_core::wire::ids::{SessionId, Sid, Zxid};
 
 use self::parameters::{ClientFilter, Parameter, Parameters, UpTo, ZnodePath, read};
 use self::sessions::{LIMIT_MAX, SessionIdText, SessionList, SessionOrder, ShownSession};
-use crate::config::{ConfigChanges, SettingOrigin, exact_size};
-use crate::database::pipeline::TraceKind;
-use crate::wire::ids::{SessionId, Sid, Zxid};
 
 /// The longest trace, ms.
-pub(crate) const TRACE_MS_MAX: u64 = 3_600_000;
+pub const TRACE_MS_MAX: u64 = 3_600_000;
 /// The most events that a server sends in a second.
-pub(crate) const TRACE_RATE_MAX: u64 = 5000;
+pub const TRACE_RATE_MAX: u64 = 5000;
 
 /// The request for an action.
-pub(crate) trait Action: Sized {
+pub trait Action: Sized {
     /// The name of its route.
     const NAME: &'static str;
     type Response: Serialize + DeserializeOwned;
@@ -37,8 +41,8 @@ pub(crate) trait Action: Sized {
 macro_rules! requests {
     ($($route:literal: $name:ident { $($field:ident: $type:ty),* } -> $response:ty;)*) => {$(
         #[derive(Clone, Debug)]
-        pub(crate) struct $name {
-            $(pub(crate) $field: $type,)*
+        pub struct $name {
+            $(pub $field: $type,)*
         }
 
         impl Action for $name {
@@ -110,10 +114,10 @@ requests! {
 macro_rules! responses {
     ($($name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty),* })*) => {$(
         #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-        #[cfg_attr(test, derive(ts_rs::TS))]
+        #[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
         #[serde(default)]
-        pub(crate) struct $name {
-            $($(#[$attribute])* pub(crate) $field: $type,)*
+        pub struct $name {
+            $($(#[$attribute])* pub $field: $type,)*
         }
     )*};
 }
@@ -169,9 +173,9 @@ responses! {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum ChangeOutcome {
+pub enum ChangeOutcome {
     #[default]
     Unchanged,
     Changed,
@@ -182,39 +186,39 @@ pub(crate) enum ChangeOutcome {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ConfigReloaded {
-    pub(crate) message: String,
+pub struct ConfigReloaded {
+    pub message: String,
     #[serde(flatten)]
-    pub(crate) report: ReloadReport,
+    pub report: ReloadReport,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct SettingList {
-    pub(crate) settings: Vec<ListedSetting>,
+pub struct SettingList {
+    pub settings: Vec<ListedSetting>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ShownSetting {
+pub struct ShownSetting {
     #[serde(flatten)]
-    pub(crate) setting: ListedSetting,
+    pub setting: ListedSetting,
     /// Whether it has a value that is not shown.
-    pub(crate) hidden: bool,
+    pub hidden: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) struct ListedSetting {
-    pub(crate) key: String,
+pub struct ListedSetting {
+    pub key: String,
     /// `None` for a secret, and if there is no value.
-    pub(crate) value: Option<String>,
+    pub value: Option<String>,
     /// A value that has secrets, with `(hidden)` in their place. It is apart from `value`, which a script may write back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) redacted: Option<String>,
-    pub(crate) origin: SettingOrigin,
+    pub redacted: Option<String>,
+    pub origin: SettingOrigin,
 }
 
 impl ListedApp {
     /// What the operator has set, in one line.
-    pub(crate) fn record(&self) -> String {
+    pub fn record(&self) -> String {
         let subtree = |AppSubtree { path, max_znodes, max_bytes, .. }: &AppSubtree| {
             let limits = max_znodes.map(|count| format!("{count} znodes")).into_iter().chain(max_bytes.map(exact_size));
             format!("{path} (quota: {})", limits.reduce(|one, other| one + ", " + &other).as_deref().unwrap_or("none"))
@@ -233,7 +237,7 @@ impl ListedApp {
 
 impl AppList {
     /// Combines the lists of several members.
-    pub(crate) fn merge(lists: impl IntoIterator<Item = Self>) -> Self {
+    pub fn merge(lists: impl IntoIterator<Item = Self>) -> Self {
         let mut all = BTreeMap::<_, ListedApp>::new();
         for app in lists.into_iter().flat_map(|list| list.applications) {
             let sum =
@@ -260,7 +264,7 @@ pub struct ReloadReport {
 
 impl ReloadReport {
     /// The numbers of changes, as the end of a sentence.
-    pub(crate) fn summary(&self, dry_run: bool) -> String {
+    pub fn summary(&self, dry_run: bool) -> String {
         let counted = |count: usize, one: &str, many: &str| match count {
             0 => None,
             1 => Some(format!("1 change {one}")),

@@ -4,18 +4,18 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use clap::ValueEnum;
+use zkd_core::config::{parse_duration, znode_path};
+use zkd_core::database::pipeline::TraceKind;
+use zkd_core::operations::member_entry::parse_id;
+use zkd_core::wire::ids::{SessionId, Sid, Zxid};
 
 use super::sessions::{SessionOrder, parse_session_id};
-use crate::config::{parse_duration, znode_path};
-use crate::database::pipeline::TraceKind;
-use crate::operations::member_entry::parse_id;
-use crate::wire::ids::{SessionId, Sid, Zxid};
 
 /// Names and values.
-pub(crate) type Parameters = Vec<(String, String)>;
+pub type Parameters = Vec<(String, String)>;
 
 /// A value of a parameter.
-pub(crate) trait Parameter: Sized {
+pub trait Parameter: Sized {
     /// The value of a missing parameter, unless it is required.
     const DEFAULT: Option<Self> = None;
     fn parse(text: &str) -> Result<Self, String>;
@@ -24,7 +24,7 @@ pub(crate) trait Parameter: Sized {
 }
 
 /// The value of the parameter `name`.
-pub(crate) fn read<T: Parameter>(all: &Parameters, name: &str) -> Result<T, String> {
+pub fn read<T: Parameter>(all: &Parameters, name: &str) -> Result<T, String> {
     let mut values = all.iter().filter(|(key, _)| key == name);
     match (values.next(), values.next()) {
         (None, _) => T::DEFAULT.ok_or_else(|| format!("the parameter {name} is missing")),
@@ -35,14 +35,14 @@ pub(crate) fn read<T: Parameter>(all: &Parameters, name: &str) -> Result<T, Stri
 
 /// A number from 1 to `MAX`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct UpTo<const MAX: u64>(pub(crate) u64);
+pub struct UpTo<const MAX: u64>(pub u64);
 
 /// The valid path of a znode.
 #[derive(Clone, Debug)]
-pub(crate) struct ZnodePath(pub(crate) String);
+pub struct ZnodePath(pub String);
 
 /// An IP address, and perhaps a port.
-pub(crate) type ClientFilter = (IpAddr, Option<u16>);
+pub type ClientFilter = (IpAddr, Option<u16>);
 
 macro_rules! parameters {
     ($($type:ty: |$text:ident| $parse:expr, |$value:pat_param| $print:expr;)*) => {$(

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Rebalanced;
-use crate::client::overview::{Member, Overview};
+use crate::admin_api::overview::{Member, Overview};
 
 /// A member may have this fraction more than its share.
 const TOLERANCE_FRACTION: u64 = 20;
@@ -12,28 +12,28 @@ const PASSES_MAX: u32 = 6;
 
 /// The even share of the clients for each member that takes clients.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct ClientShare(pub(crate) u64);
+pub struct ClientShare(pub u64);
 
 impl ClientShare {
-    pub(crate) fn of(overview: &Overview) -> Self {
+    pub fn of(overview: &Overview) -> Self {
         let counts: Vec<_> = overview.members.iter().filter_map(balanced_clients).collect();
         Self(counts.iter().fold(0, |sum: u64, count| sum.saturating_add(*count)).div_ceil(counts.len().max(1) as u64))
     }
 
     /// How many of its `clients` a member has to send away.
-    pub(crate) const fn surplus(self, clients: u64) -> u64 {
+    pub const fn surplus(self, clients: u64) -> u64 {
         let surplus = clients.saturating_sub(self.0);
         if surplus > self.0 / TOLERANCE_FRACTION { surplus } else { 0 }
     }
 }
 
 /// The number of a member's clients, if it takes part in rebalancing.
-pub(crate) fn balanced_clients(member: &Member) -> Option<u64> {
+pub fn balanced_clients(member: &Member) -> Option<u64> {
     member.info.as_ref().filter(|info| info.state().takes_clients()).map(|info| info.clients)
 }
 
 /// The members with more than their share.
-pub(crate) fn overloaded(overview: &Overview) -> Vec<&Member> {
+pub fn overloaded(overview: &Overview) -> Vec<&Member> {
     let share = ClientShare::of(overview);
     let has_surplus = |member: &&Member| balanced_clients(member).is_some_and(|clients| share.surplus(clients) > 0);
     overview.members.iter().filter(has_surplus).collect()
@@ -41,17 +41,17 @@ pub(crate) fn overloaded(overview: &Overview) -> Vec<&Member> {
 
 /// The calls that it takes to rebalance a whole ensemble.
 #[derive(Default)]
-pub(crate) struct RebalancePasses {
+pub struct RebalancePasses {
     begun: u32,
     /// By member: why it has stopped, or its plan. Such a member is not called again.
-    pub(crate) notes: BTreeMap<Option<i64>, String>,
-    pub(crate) has_failed: bool,
-    pub(crate) lost: u64,
+    pub notes: BTreeMap<Option<i64>, String>,
+    pub has_failed: bool,
+    pub lost: u64,
 }
 
 impl RebalancePasses {
     /// The members to call next.
-    pub(crate) fn next<'o>(&mut self, overview: &'o Overview) -> Option<Vec<&'o Member>> {
+    pub fn next<'o>(&mut self, overview: &'o Overview) -> Option<Vec<&'o Member>> {
         let mut members = overloaded(overview);
         members.retain(|member| !self.notes.contains_key(&member.id));
         self.begun += 1;
@@ -60,7 +60,7 @@ impl RebalancePasses {
     }
 
     /// Takes note of a member's result.
-    pub(crate) fn note(&mut self, member: Option<i64>, result: Result<Rebalanced, String>) {
+    pub fn note(&mut self, member: Option<i64>, result: Result<Rebalanced, String>) {
         self.has_failed |= result.is_err();
         let result = result.unwrap_or_else(|message| Rebalanced { message, ..Rebalanced::default() });
         self.lost = self.lost.saturating_add(result.lost);

@@ -4,57 +4,57 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use serde::{Deserialize, Serialize};
+use zkd_core::wire::ids::SessionId;
 
 use super::ListSessions;
-use crate::wire::ids::SessionId;
 
 /// The most rows or paths in one response.
-pub(crate) const LIMIT_MAX: u64 = 10_000;
-pub(crate) const LIMIT_DEFAULT: usize = 100;
+pub const LIMIT_MAX: u64 = 10_000;
+pub const LIMIT_DEFAULT: usize = 100;
 /// The most session ids that one request may name.
-pub(crate) const IDS_MAX: usize = 200;
+pub const IDS_MAX: usize = 200;
 
 /// What one member knows of a session.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) struct SessionRow {
-    pub(crate) id: SessionIdText,
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
+pub struct SessionRow {
+    pub id: SessionIdText,
     /// Whether its client is connected to `member`. Otherwise only the timeout and the ephemerals are known.
-    pub(crate) connected: bool,
+    pub connected: bool,
     /// `None` also on a standalone server.
-    pub(crate) member: Option<i64>,
-    pub(crate) address: Option<String>,
+    pub member: Option<i64>,
+    pub address: Option<String>,
     /// `SCHEME:USER`, without secrets.
-    pub(crate) identities: Vec<String>,
+    pub identities: Vec<String>,
     /// When the client's certificate became valid, seconds since 1970. Releases before 0.5.0 do not tell it.
-    pub(crate) certificate_valid_from: Option<i64>,
+    pub certificate_valid_from: Option<i64>,
     /// The age of the connection. No server records when a session began.
-    pub(crate) age_ms: Option<u64>,
-    pub(crate) timeout_ms: i32,
-    pub(crate) ephemerals: usize,
+    pub age_ms: Option<u64>,
+    pub timeout_ms: i32,
+    pub ephemerals: usize,
     /// The number of watched paths.
-    pub(crate) watches: usize,
-    pub(crate) requests_per_second: u64,
+    pub watches: usize,
+    pub requests_per_second: u64,
     /// Whether only its member knows it (`localSessionsEnabled`).
-    pub(crate) local: bool,
+    pub local: bool,
 }
 
 /// The response of `sessions`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) struct SessionList {
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
+pub struct SessionList {
     /// The number of sessions that pass the filters, whatever the limit is.
-    pub(crate) matching: usize,
-    pub(crate) sessions: Vec<SessionRow>,
+    pub matching: usize,
+    pub sessions: Vec<SessionRow>,
     /// The members that did not say which sessions they have. A session without a connection may be connected to one of them.
-    pub(crate) unasked: Vec<i64>,
+    pub unasked: Vec<i64>,
 }
 
 impl ListSessions {
     /// Makes one list of those of several members.
-    pub(crate) fn merge(&self, lists: impl IntoIterator<Item = SessionList>) -> SessionList {
+    pub fn merge(&self, lists: impl IntoIterator<Item = SessionList>) -> SessionList {
         let mut all = SessionList::default();
         for list in lists {
             all.matching = all.matching.saturating_add(list.matching);
@@ -70,7 +70,7 @@ impl ListSessions {
         all
     }
 
-    pub(crate) fn keep_first(&self, rows: &mut Vec<SessionRow>) {
+    pub fn keep_first(&self, rows: &mut Vec<SessionRow>) {
         self.sort
             .unwrap_or(SessionOrder::Rate)
             .keep_first(rows, self.limit.map_or(LIMIT_DEFAULT, |limit| limit.0 as usize));
@@ -79,48 +79,48 @@ impl ListSessions {
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(untagged)]
-pub(crate) enum ShownSession {
+pub enum ShownSession {
     Session(SessionDetails),
     Lock(LockQueue),
 }
 
 /// The response of `session` for an id.
 #[derive(Debug, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) struct SessionDetails {
-    pub(crate) session: SessionRow,
-    pub(crate) ephemeral_paths: Vec<String>,
-    pub(crate) watched_paths: Vec<String>,
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
+pub struct SessionDetails {
+    pub session: SessionRow,
+    pub ephemeral_paths: Vec<String>,
+    pub watched_paths: Vec<String>,
 }
 
 /// The response of `session` for a path.
 #[derive(Debug, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) struct LockQueue {
-    pub(crate) path: String,
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
+pub struct LockQueue {
+    pub path: String,
     /// The number of holders and waiters, whatever the limit is.
-    pub(crate) contenders: usize,
+    pub contenders: usize,
     /// Several only if they share a read lock.
-    pub(crate) holders: Vec<LockContender>,
+    pub holders: Vec<LockContender>,
     /// The next holder first.
-    pub(crate) waiters: Vec<LockContender>,
+    pub waiters: Vec<LockContender>,
 }
 
 /// A znode that holds a lock or waits for it.
 #[derive(Debug, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) struct LockContender {
-    pub(crate) path: String,
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
+pub struct LockContender {
+    pub path: String,
     /// `None` if the znode is not ephemeral.
-    pub(crate) session: Option<SessionIdText>,
+    pub session: Option<SessionIdText>,
     /// When it was created, ms since the Unix epoch.
-    pub(crate) created_ms: i64,
+    pub created_ms: i64,
 }
 
 /// The order of a list of sessions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) enum SessionOrder {
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
+pub enum SessionOrder {
     /// Most requests per second first.
     Rate,
     /// Oldest connection first.
@@ -157,8 +157,8 @@ impl SessionOrder {
 /// A session id that is a string in JSON, because JavaScript's numbers have only 53 bits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) struct SessionIdText(#[cfg_attr(test, ts(type = "string"))] pub(crate) SessionId);
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
+pub struct SessionIdText(#[cfg_attr(feature = "typescript", ts(type = "string"))] pub SessionId);
 
 impl From<SessionIdText> for String {
     fn from(id: SessionIdText) -> Self {
@@ -176,7 +176,7 @@ impl TryFrom<String> for SessionIdText {
 
 /// Parses a session id: hexadecimal as in logs, or decimal as kazoo and `ephemeralOwner` in JSON show it. Digits that could be
 /// either are refused, because a guess could close the wrong session.
-pub(crate) fn parse_session_id(text: &str) -> Result<SessionId, String> {
+pub fn parse_session_id(text: &str) -> Result<SessionId, String> {
     let hexadecimal = |digits: &str| {
         let id = u64::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+'));
         id.map(|id| SessionId(id.cast_signed()))
@@ -202,7 +202,7 @@ pub(crate) fn parse_session_id(text: &str) -> Result<SessionId, String> {
 }
 
 /// "1 client", "2 clients".
-pub(crate) fn counted(count: u64, noun: &str) -> String {
+pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 

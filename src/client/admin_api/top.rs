@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use serde_json::{Map, Value};
 
 /// A row of a list, as the admin server sends it.
-pub(crate) type TopRow = Map<String, Value>;
+pub type TopRow = Map<String, Value>;
 
 /// The list `name` of these members, each given by its id and its response. A row about a client gets the field `member`.
-pub(crate) fn merge<'a>(name: &str, responses: impl Iterator<Item = (Option<i64>, &'a Value)>) -> Vec<TopRow> {
+pub fn merge<'a>(name: &str, responses: impl Iterator<Item = (Option<i64>, &'a Value)>) -> Vec<TopRow> {
     // The field that sorts the rows, the one that identifies a row across members, and those that add up.
     let (rank, key, summed): (_, _, &[&str]) = match name {
         "clients" => ("requests", None, &[]),

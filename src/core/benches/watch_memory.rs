@@ -2,7 +2,7 @@
 //!
 //! `cargo bench --bench watch_memory`
 
-use zkd::database::watch::{WatchKind, WatchModes, WatchTable, WatcherId};
+use zkd_core::database::watch::{WatchKind, WatchModes, WatchTable, WatcherId};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -3,6 +3,14 @@
 //! This module parses text into a [`Config`]; it reads no files. An unknown key is a warning that names it. An invalid
 //! value is an error with file, line, key, value and what was expected. `table.rs` declares every key.
 
+#![warn(
+    clippy::ignored_unit_patterns,
+    clippy::items_after_statements,
+    clippy::iter_on_single_items,
+    clippy::match_bool,
+    clippy::needless_for_each
+)]
+
 mod admin;
 mod apache_view;
 mod applications;

@@ -29,7 +29,8 @@ mod top_list;
 mod warning;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 pub use disk_space::DiskSpaceMetrics;
 pub use files::{FileMetrics, UnsavedMembers};

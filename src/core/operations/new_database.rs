@@ -5,15 +5,15 @@
 
 use std::io;
 
+use crate::config::Compression;
 use crate::database::pipeline::Database;
 use crate::database::storage::Disk;
-use crate::database::storage::compression::Compression;
-use crate::database::storage::epochs::{EpochError, EpochFile, RESTORE_EPOCH_STEP, write_epoch};
+use crate::database::storage::epochs::{EpochError, EpochFile, write_epoch};
 use crate::database::storage::snapshot::{SnapshotDigest, Trailer};
 use crate::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
 use crate::database::tree::WalkProgress;
 use crate::replication::zab::{EnsembleRecord, EpochStart};
-use crate::wire::ids::Zxid;
+use crate::wire::ids::{RESTORE_EPOCH_STEP, Zxid};
 use crate::wire::txn::TxnDigest;
 
 /// How many bytes are encoded between two calls of `progress`.

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use tracing::warn;
+
 use crate::database::storage::log_files::{LogFile, list_logs};
 use crate::database::storage::retention::{Purge, purge, purge_before};
 use crate::database::storage::snapshot::read_snapshot;

@@ -11,18 +11,18 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use zkd::database::storage::compression::Compression;
-use zkd::database::storage::log_files::{LogWalk, list_logs};
-use zkd::database::storage::snapshot::{Trailer, read_snapshot};
-use zkd::database::storage::snapshot_body::{SnapshotSink, put_acl, put_count, put_terminator, put_znode};
-use zkd::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
-use zkd::database::storage::txn_log::{BODY_BYTES_MAX_DEFAULT, LogReader, LogStep, put_header, put_record};
-use zkd::database::storage::{Dir, Disk};
-use zkd::database::tree::StoredStat;
-use zkd::disk::{Directories, LogOptions, LogReport, LogWriter, RealDisk, WriterThread};
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::proto::{AclBytes, OPEN_ACL, OpCode};
-use zkd::wire::txn::{LogEntry, SetDataTxn, Txn, TxnDigest, TxnHeader};
+use zkd_core::config::Compression;
+use zkd_core::database::storage::log_files::{LogWalk, list_logs};
+use zkd_core::database::storage::snapshot::{Trailer, read_snapshot};
+use zkd_core::database::storage::snapshot_body::{SnapshotSink, put_acl, put_count, put_terminator, put_znode};
+use zkd_core::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
+use zkd_core::database::storage::txn_log::{BODY_BYTES_MAX_DEFAULT, LogReader, LogStep, put_header, put_record};
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::database::tree::StoredStat;
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::proto::{AclBytes, OPEN_ACL, OpCode};
+use zkd_core::wire::txn::{LogEntry, SetDataTxn, Txn, TxnDigest, TxnHeader};
+use zkd_io::disk::{Directories, LogOptions, LogReport, LogWriter, RealDisk, WriterThread};
 
 const COUNT: i64 = 1_000_000;
 

@@ -4,13 +4,14 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
+use zkd_core::database::storage::disk::temporary_name;
+
 use super::direct_io::{DirectWriter, PieceSize};
 use super::directory::Directory;
 use super::gradual_removal::{OldFile, remove_gradually};
 use super::own_files::{create_file, create_file_like};
-use crate::database::storage::disk::temporary_name;
 
-/// See [`Disk::replace`](crate::database::storage::Disk::replace).
+/// See [`Disk::replace`](zkd_core::database::storage::Disk::replace).
 pub(super) fn replace(
     dir: &Directory,
     name: &str,
@@ -22,7 +23,7 @@ pub(super) fn replace(
 }
 
 /// Writes a small file, in place of any other of that name.
-pub(crate) fn write_file(dir: &Directory, name: &str, bytes: &[u8]) -> io::Result<()> {
+pub fn write_file(dir: &Directory, name: &str, bytes: &[u8]) -> io::Result<()> {
     replace(dir, name, &mut |out| out.write_all(bytes)).map(drop)
 }
 

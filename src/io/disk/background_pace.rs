@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::metrics::{BasicSummary, Metrics};
+use zkd_core::metrics::{BasicSummary, Metrics};
 
 /// The initial rate of background work while clients are being served.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -110,8 +110,9 @@ fn activity(metrics: &Metrics) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::metrics::Counter;
+
     use super::*;
-    use crate::metrics::Counter;
 
     const PIECE: usize = 1 << 20;
 

@@ -6,20 +6,25 @@ use std::path::Path;
 
 use anyhow::{Context, ensure};
 use zeroize::Zeroizing;
+use zkd_core::config::{ConfigFiles, decode};
 
 use super::replace_file;
-use crate::config::{ConfigFiles, decode};
 
 /// The largest file with settings, bytes. A larger one is a file of another kind.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
+/// The text of a file with settings, in whichever encoding it was saved.
+pub fn read_text(file: &Path) -> anyhow::Result<String> {
+    Ok(decode(&Zeroizing::new(RealConfigFiles::read_bytes(file)?)))
+}
+
 /// The configuration files of a real server.
 #[derive(Debug)]
-pub(crate) struct RealConfigFiles;
+pub struct RealConfigFiles;
 
 impl RealConfigFiles {
     /// The content of a file with settings, as it is.
-    pub(crate) fn read_bytes(file: &Path) -> anyhow::Result<Vec<u8>> {
+    pub fn read_bytes(file: &Path) -> anyhow::Result<Vec<u8>> {
         let name = file.display();
         let mut bytes = Vec::new();
         let read = File::open(file).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
@@ -44,7 +49,7 @@ impl ConfigFiles for RealConfigFiles {
     }
 
     fn read(&self, file: &Path) -> anyhow::Result<String> {
-        Ok(decode(&Zeroizing::new(Self::read_bytes(file)?)))
+        read_text(file)
     }
 
     fn replace(&self, file: &Path, like: &Path, text: &str) -> anyhow::Result<()> {

@@ -9,15 +9,15 @@ use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
+use zkd_core::database::storage::disk::is_unfinished_file;
+use zkd_core::database::storage::log_files::LogFile;
+use zkd_core::database::storage::snapshot_files::SnapshotFile;
+use zkd_core::database::storage::txn_log::LogOrigin;
 
 use super::directory::Directory;
 use super::file_stamp::{FileStamp, origin_of};
 use super::own_files::{create_file, create_subdirectory};
 use super::real_disk::VERSION_DIR;
-use crate::database::storage::disk::is_unfinished_file;
-use crate::database::storage::log_files::LogFile;
-use crate::database::storage::snapshot_files::SnapshotFile;
-use crate::database::storage::txn_log::LogOrigin;
 
 /// `dataDir/version-2` or `dataLogDir/version-2`.
 #[derive(Debug)]
@@ -344,8 +344,9 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
+    use zkd_core::database::storage::txn_log::{put_header, put_record};
+
     use super::*;
-    use crate::database::storage::txn_log::{put_header, put_record};
 
     fn open(root: &Path) -> DataDirectory {
         fs::create_dir_all(root.join(VERSION_DIR)).expect("creates");

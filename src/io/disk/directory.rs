@@ -3,12 +3,11 @@
 //! `cap-std` has such a type, but refuses links that lead out of the directory. Operators use those, for `myid` and for old
 //! snapshots.
 
-use std::fmt;
 use std::fs::{File, Metadata};
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::{Arc, Once};
+use std::{fmt, io};
 
 use parking_lot::RwLock;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, Stat, mkdirat, openat, renameat, statat, unlinkat};
@@ -69,7 +68,7 @@ impl Directory {
     }
 
     /// Opens the directory that has the file `path`, and returns it with the name of that file.
-    pub(crate) fn of_file(path: &Path) -> io::Result<(Self, &str)> {
+    pub fn of_file(path: &Path) -> io::Result<(Self, &str)> {
         let name = path.file_name().and_then(|name| name.to_str());
         let name = name.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "not a valid file name"))?;
         Ok((Self::open(parent(path))?, name))
@@ -84,7 +83,7 @@ impl Directory {
     }
 
     /// Opens a directory in this one.
-    pub(crate) fn subdirectory(&self, name: &str) -> io::Result<Self> {
+    pub fn subdirectory(&self, name: &str) -> io::Result<Self> {
         self.subdirectory_with(name, OFlags::empty())
     }
 
@@ -117,7 +116,7 @@ impl Directory {
     }
 
     /// Whether the directory itself has been removed. That is not so if it was renamed, or its volume unmounted.
-    pub(crate) fn is_removed(&self) -> bool {
+    pub fn is_removed(&self) -> bool {
         match self.metadata() {
             Ok(metadata) => metadata.nlink() == 0,
             Err(error) => Errno::from_io_error(&error) == Some(Errno::STALE),
@@ -125,7 +124,7 @@ impl Directory {
     }
 
     /// If the directory has been removed and somebody has created it again, uses the new one from now on.
-    pub(crate) fn follow_if_removed(&self) -> io::Result<()> {
+    pub fn follow_if_removed(&self) -> io::Result<()> {
         if self.is_removed() {
             self.continue_in(&self.open_again()?);
         }
@@ -133,12 +132,12 @@ impl Directory {
     }
 
     /// The path of a file, for messages.
-    pub(crate) fn describe(&self, name: &str) -> String {
+    pub fn describe(&self, name: &str) -> String {
         self.path.join(name).display().to_string()
     }
 
     /// The names of all entries, in any order. A name that is not UTF-8 is left out: it is none of zkd's.
-    pub(crate) fn names(&self) -> io::Result<Vec<String>> {
+    pub fn names(&self) -> io::Result<Vec<String>> {
         let listing = rustix::fs::Dir::new(self.open_with(".", DIRECTORY, Mode::empty())?)?;
         let mut names = Vec::new();
         for entry in listing {
@@ -152,27 +151,27 @@ impl Directory {
     }
 
     /// The facts of a file, or of the file to which a link leads.
-    pub(crate) fn facts(&self, name: &str) -> io::Result<FileFacts> {
+    pub fn facts(&self, name: &str) -> io::Result<FileFacts> {
         Ok(FileFacts::of(&statat(self.handle(), name, AtFlags::empty())?))
     }
 
     /// The facts of an entry itself, even if it is a link.
-    pub(crate) fn entry_facts(&self, name: &str) -> io::Result<FileFacts> {
+    pub fn entry_facts(&self, name: &str) -> io::Result<FileFacts> {
         Ok(FileFacts::of(&statat(self.handle(), name, AtFlags::SYMLINK_NOFOLLOW)?))
     }
 
     /// Whether there is certainly no such entry.
-    pub(crate) fn lacks(&self, name: &str) -> bool {
+    pub fn lacks(&self, name: &str) -> bool {
         self.entry_facts(name).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
     }
 
     /// Opens a file for reading.
-    pub(crate) fn open_file(&self, name: &str) -> io::Result<File> {
+    pub fn open_file(&self, name: &str) -> io::Result<File> {
         self.open_with(name, OFlags::RDONLY, Mode::empty())
     }
 
     /// Opens an existing file for reading and writing.
-    pub(crate) fn open_to_change(&self, name: &str) -> io::Result<File> {
+    pub fn open_to_change(&self, name: &str) -> io::Result<File> {
         self.open_with(name, OFlags::RDWR, Mode::empty())
     }
 
@@ -182,7 +181,7 @@ impl Directory {
     }
 
     /// Reads a whole small file.
-    pub(crate) fn read(&self, name: &str) -> io::Result<Vec<u8>> {
+    pub fn read(&self, name: &str) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         io::Read::read_to_end(&mut self.open_file(name)?, &mut bytes)?;
         Ok(bytes)
@@ -195,12 +194,12 @@ impl Directory {
     }
 
     /// Moves a file to another directory of the same volume.
-    pub(crate) fn move_to(&self, name: &str, other: &Self) -> io::Result<()> {
+    pub fn move_to(&self, name: &str, other: &Self) -> io::Result<()> {
         Ok(renameat(self.handle(), name, other.handle(), name)?)
     }
 
     /// Removes a name. A file that may be large is removed with [`remove_gradually`](super::remove_gradually).
-    pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
+    pub fn remove(&self, name: &str) -> io::Result<()> {
         Ok(unlinkat(self.handle(), name, AtFlags::empty())?)
     }
 
@@ -209,7 +208,7 @@ impl Directory {
     }
 
     /// Removes an empty directory.
-    pub(crate) fn remove_subdirectory(&self, name: &str) -> io::Result<()> {
+    pub fn remove_subdirectory(&self, name: &str) -> io::Result<()> {
         Ok(unlinkat(self.handle(), name, AtFlags::REMOVEDIR)?)
     }
 
@@ -222,7 +221,7 @@ impl Directory {
     /// Flushes the names of the files.
     ///
     /// Some shared file systems cannot do that. As databases do, the server continues on them, and logs one warning.
-    pub(crate) fn sync(&self) -> io::Result<()> {
+    pub fn sync(&self) -> io::Result<()> {
         static WARNED: Once = Once::new();
         let is_unsupported = |error: &io::Error| {
             matches!(Errno::from_io_error(error), Some(Errno::INVAL | Errno::OPNOTSUPP | Errno::BADF))
@@ -250,7 +249,7 @@ impl fmt::Display for Directory {
 }
 
 /// Flushes a directory that does not belong to a running server.
-pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
+pub fn sync_dir(dir: &Path) -> io::Result<()> {
     Directory::open(dir)?.sync()
 }
 

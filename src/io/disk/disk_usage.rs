@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use zkd_core::database::storage::log_files::LogFile;
+use zkd_core::database::storage::snapshot_files::SnapshotFile;
+use zkd_core::operations::purge::DataFiles;
+
 use super::directory::Directory;
 use super::volume::Volume;
-use crate::database::storage::log_files::LogFile;
-use crate::database::storage::snapshot_files::SnapshotFile;
-use crate::operations::purge::DataFiles;
 
 /// The files of a server and their volumes at one moment.
 #[derive(Clone, Debug)]
@@ -68,14 +69,15 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
+    use zkd_core::config::Compression;
+    use zkd_core::database::storage::snapshot::Trailer;
+    use zkd_core::database::storage::snapshot_body::{put_count, put_terminator};
+    use zkd_core::database::storage::snapshot_files::write_snapshot;
+    use zkd_core::database::storage::{Dir, Disk};
+    use zkd_core::wire::ids::Zxid;
+
     use super::*;
-    use crate::database::storage::compression::Compression;
-    use crate::database::storage::snapshot::Trailer;
-    use crate::database::storage::snapshot_body::{put_count, put_terminator};
-    use crate::database::storage::snapshot_files::write_snapshot;
-    use crate::database::storage::{Dir, Disk};
     use crate::disk::{Directories, RealDisk};
-    use crate::wire::ids::Zxid;
 
     /// Snapshots at 0, 10 and 20, each followed by a log of 1 MiB.
     fn database(root: &Path) -> RealDisk {

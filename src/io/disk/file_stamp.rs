@@ -4,9 +4,10 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use zkd_core::database::storage::log_files::LogFile;
+use zkd_core::database::storage::txn_log::LogOrigin;
+
 use super::directory::Directory;
-use crate::database::storage::log_files::LogFile;
-use crate::database::storage::txn_log::LogOrigin;
 
 /// It stays the same while the server appends to a log. It changes if the file is replaced, or overwritten as by `cp`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -34,7 +34,7 @@ static BACKLOG_CHANGED: Condvar = Condvar::new();
 
 /// How fast space is freed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum FreeingPace {
+pub enum FreeingPace {
     /// So that no flush has to wait for it.
     Gradual,
     /// The space is needed.
@@ -43,7 +43,7 @@ pub(crate) enum FreeingPace {
 
 impl FreeingPace {
     /// Keeps this pace between the removals of many files.
-    pub(crate) fn after_removal(self) {
+    pub fn after_removal(self) {
         match self {
             // Half of the places stay free for threads that must not wait.
             Self::Gradual => {
@@ -148,7 +148,7 @@ fn leave_backlog() {
 }
 
 /// Removes a file, and frees its space in the background.
-pub(crate) fn remove_gradually(dir: &Directory, name: &str) -> io::Result<()> {
+pub fn remove_gradually(dir: &Directory, name: &str) -> io::Result<()> {
     let old = OldFile::open(dir, name);
     dir.remove(name)?;
     if let Some(old) = old {
@@ -158,17 +158,17 @@ pub(crate) fn remove_gradually(dir: &Directory, name: &str) -> io::Result<()> {
 }
 
 /// Whether removed files still take space.
-pub(crate) fn is_freeing() -> bool {
+pub fn is_freeing() -> bool {
     BACKLOG.lock().files > 0
 }
 
 /// Waits until all removed files are freed at their usual pace. A command does that before it ends.
-pub(crate) fn wait_until_freed() {
+pub fn wait_until_freed() {
     BACKLOG_CHANGED.wait_while(&mut BACKLOG.lock(), |backlog| backlog.files > 0);
 }
 
 /// Frees all removed files at once, because their space is needed.
-pub(crate) fn free_at_once() {
+pub fn free_at_once() {
     let mut backlog = BACKLOG.lock();
     backlog.is_urgent = backlog.files > 0;
     BACKLOG_CHANGED.notify_all();

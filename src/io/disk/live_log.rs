@@ -8,7 +8,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::sync::{Arc, OnceLock};
 
-use crate::database::storage::txn_log::HEADER_LENGTH;
+use zkd_core::database::storage::txn_log::HEADER_LENGTH;
 
 const BLOCK_BYTES: usize = 64 * 1024;
 

@@ -26,18 +26,19 @@
 
 use std::time::{Duration, Instant};
 
+use zkd_core::database::storage::Disk;
+use zkd_core::database::storage::read_until::{ReadDatabase, read_until};
+use zkd_core::database::storage::recovery::{Recovered, RecoveryError, RecoveryOptions, RecoveryTarget, recover};
+use zkd_core::database::storage::repair::{Damage, recover_or_repair};
+use zkd_core::database::storage::snapshot::Trailer;
+use zkd_core::database::storage::snapshot_body::{SnapshotBodyFault, SnapshotSink};
+use zkd_core::database::tree::StoredStat;
+use zkd_core::replication::peer::DatabaseLoader;
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::proto::AclBytes;
+use zkd_core::wire::txn::LogEntry;
+
 use super::LoaderThreads;
-use crate::database::storage::Disk;
-use crate::database::storage::read_until::{ReadDatabase, read_until};
-use crate::database::storage::recovery::{Recovered, RecoveryError, RecoveryOptions, RecoveryTarget, recover};
-use crate::database::storage::repair::{Damage, recover_or_repair};
-use crate::database::storage::snapshot::Trailer;
-use crate::database::storage::snapshot_body::{SnapshotBodyFault, SnapshotSink};
-use crate::database::tree::StoredStat;
-use crate::replication::peer::DatabaseLoader;
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::proto::AclBytes;
-use crate::wire::txn::LogEntry;
 
 /// Fills `loader` from disk.
 ///
@@ -136,13 +137,14 @@ impl RecoveryTarget for TimedLoader<'_> {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::config::Compression;
+    use zkd_core::database::pipeline::{Database, NewZnodeLoader, SameThreadLoader};
+    use zkd_core::database::storage::MemoryDisk;
+    use zkd_core::database::storage::snapshot_body::{put_count, put_terminator, put_znode};
+    use zkd_core::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
+    use zkd_core::database::tree::{ContentCrc, TreeOptions};
+
     use super::*;
-    use crate::database::pipeline::{Database, NewZnodeLoader, SameThreadLoader};
-    use crate::database::storage::MemoryDisk;
-    use crate::database::storage::compression::Compression;
-    use crate::database::storage::snapshot_body::{put_count, put_terminator, put_znode};
-    use crate::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
-    use crate::database::tree::{ContentCrc, TreeOptions};
 
     /// About as many as one batch has.
     const BATCH_ZNODES: usize = 3000;
@@ -220,7 +222,7 @@ mod tests {
             let mut damaged = paths(10 * BATCH_ZNODES);
             damaged.insert(place, path.to_owned());
             put_snapshot(&disk, 5, &damaged);
-            disk.put(crate::database::storage::Dir::Logs, "log.5", log_with_txn_5());
+            disk.put(zkd_core::database::storage::Dir::Logs, "log.5", log_with_txn_5());
             for new_loader in LOADERS {
                 let (database, recovered) = load(&disk, new_loader).expect("the older one is good");
                 assert_eq!((database.tree().len(), database.last_zxid()), (3000 + 2, Zxid(5)));
@@ -231,9 +233,9 @@ mod tests {
     }
 
     fn log_with_txn_5() -> Vec<u8> {
-        use crate::database::storage::txn_log::{put_header, put_record};
-        use crate::wire::proto::{ErrorCode, OpCode};
-        use crate::wire::txn::{Txn, TxnHeader};
+        use zkd_core::database::storage::txn_log::{put_header, put_record};
+        use zkd_core::wire::proto::{ErrorCode, OpCode};
+        use zkd_core::wire::txn::{Txn, TxnHeader};
         let header = TxnHeader { session: SessionId(1), cxid: 1, zxid: Zxid(5), time_ms: 1, op: OpCode::ERROR };
         let (mut log, mut record) = (Vec::new(), Vec::new());
         LogEntry { header, txn: Txn::Error(ErrorCode::NO_NODE), digest: None }.encode(&mut record);

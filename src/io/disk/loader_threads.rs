@@ -14,8 +14,8 @@ use std::panic::resume_unwind;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
-use crate::database::pipeline::{SameThreadLoader, ZnodeLoader, parse_znodes};
-use crate::database::tree::{ParsedZnodes, TreeBuilder};
+use zkd_core::database::pipeline::{SameThreadLoader, ZnodeLoader, parse_znodes};
+use zkd_core::database::tree::{ParsedZnodes, TreeBuilder};
 
 /// Records are collected until a batch has this many bytes. A smaller snapshot needs no threads.
 const BATCH_BYTES: usize = 128 << 10;

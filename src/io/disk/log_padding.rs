@@ -7,10 +7,11 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
+use zkd_core::database::storage::log_files::LogFile;
+
 use super::direct_io::BLOCK_BYTES;
 use super::directory::Directory;
 use super::volume::allocated_bytes;
-use crate::database::storage::log_files::LogFile;
 use crate::platform;
 
 /// The size of one read. Less padding than this is not worth freeing.
@@ -70,8 +71,9 @@ fn end_of_data(file: &File, length: u64) -> io::Result<u64> {
 mod tests {
     use std::fs;
 
+    use zkd_core::wire::ids::Zxid;
+
     use super::*;
-    use crate::wire::ids::Zxid;
 
     #[test]
     fn only_the_zeros_at_the_end_of_a_closed_log_are_freed() {

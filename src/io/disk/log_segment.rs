@@ -10,13 +10,13 @@
 use std::io::{self, ErrorKind};
 
 use rustix::io::Errno;
+use zkd_core::database::storage::disk::{is_full, temporary_name};
+use zkd_core::database::storage::log_files::LogFile;
+use zkd_core::database::storage::txn_log::{HEADER_LENGTH, RECORD_OVERHEAD, put_header, put_record};
+use zkd_core::database::storage::txns_after::RecordPosition;
+use zkd_core::wire::ids::Zxid;
 
 use super::direct_io::BLOCK_BYTES;
-use crate::database::storage::disk::{is_full, temporary_name};
-use crate::database::storage::log_files::LogFile;
-use crate::database::storage::txn_log::{HEADER_LENGTH, RECORD_OVERHEAD, put_header, put_record};
-use crate::database::storage::txns_after::RecordPosition;
-use crate::wire::ids::Zxid;
 
 /// Txns that are written and flushed together.
 #[derive(Debug)]

@@ -13,6 +13,10 @@ use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use zkd_core::config::Config;
+use zkd_core::database::storage::Durable;
+use zkd_core::database::storage::txns_after::RecordPosition;
+use zkd_core::wire::ids::Zxid;
 
 use super::data_directory::DataDirectory;
 use super::direct_io::BLOCK_BYTES;
@@ -20,11 +24,7 @@ use super::flush_pace::{FlushLatency, Rendezvous};
 use super::log_segment::{BatchError, LogBatch, LogDir, LogSegments};
 use super::real_log_file::RealLogDir;
 use super::volume::is_out_of_space;
-use crate::config::Config;
-use crate::database::storage::Durable;
-use crate::database::storage::txns_after::RecordPosition;
-use crate::free_pages;
-use crate::wire::ids::Zxid;
+use crate::memory::free_pages;
 
 /// The settings of the log writer.
 #[derive(Clone, Copy, Debug)]
@@ -226,7 +226,7 @@ impl LogWriter {
         Ok(LogWriter { commands, waiting_bytes, queued_txns, stopping, thread, running, stop_max })
     }
 
-    /// Appends txns in the order of their zxids, each with its encoded [`LogEntry`](crate::wire::txn::LogEntry). Never waits
+    /// Appends txns in the order of their zxids, each with its encoded [`LogEntry`](zkd_core::wire::txn::LogEntry). Never waits
     /// for the disk; [`LogWriter::waiting_bytes`] shows how much is queued.
     ///
     /// # Errors

@@ -6,20 +6,23 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Mutex, MutexGuard};
 
+use zkd_core::config::Compression;
+use zkd_core::database::storage::recovery::{RecoveryNote, RecoveryOptions, RecoveryTarget, recover};
+use zkd_core::database::storage::snapshot::Trailer;
+use zkd_core::database::storage::snapshot_body::{SnapshotSink, put_count, put_terminator};
+use zkd_core::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
+use zkd_core::database::storage::txn_log::{
+    BODY_BYTES_MAX_DEFAULT, HEADER_LENGTH, LogReader, LogStep, RECORD_OVERHEAD,
+};
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::database::tree::StoredStat;
+use zkd_core::wire::ids::SessionId;
+use zkd_core::wire::proto::{AclBytes, ErrorCode, OpCode};
+use zkd_core::wire::txn::{LogEntry, Txn, TxnHeader};
+
 use super::*;
-use crate::database::storage::compression::Compression;
-use crate::database::storage::recovery::{RecoveryNote, RecoveryOptions, RecoveryTarget, recover};
-use crate::database::storage::snapshot::Trailer;
-use crate::database::storage::snapshot_body::{SnapshotSink, put_count, put_terminator};
-use crate::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
-use crate::database::storage::txn_log::{BODY_BYTES_MAX_DEFAULT, HEADER_LENGTH, LogReader, LogStep, RECORD_OVERHEAD};
-use crate::database::storage::{Dir, Disk};
-use crate::database::tree::StoredStat;
 use crate::disk::log_segment::OpenLogFile;
 use crate::disk::{Directories, RealDisk};
-use crate::wire::ids::SessionId;
-use crate::wire::proto::{AclBytes, ErrorCode, OpCode};
-use crate::wire::txn::{LogEntry, Txn, TxnHeader};
 
 const BODY_LENGTH: usize = TxnHeader::LENGTH + 4;
 const RECORD_LENGTH: usize = BODY_LENGTH + RECORD_OVERHEAD;

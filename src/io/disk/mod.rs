@@ -1,8 +1,8 @@
 //! File I/O for the database. No other module opens its files.
 //!
-//! [`RealDisk`] is the [`Disk`](crate::database::storage::Disk) of a running server, and [`load_database()`] reads the database
+//! [`RealDisk`] is the [`Disk`](zkd_core::database::storage::Disk) of a running server, and [`load_database()`] reads the database
 //! from it at start. [`LogWriter`] is the thread that appends to the txn log and reports when txns are durable. File
-//! formats and decisions are in [`crate::database::storage`].
+//! formats and decisions are in [`zkd_core::database::storage`].
 //!
 //! A server reaches its files only through a [`Directory`], never by a path: a path can come to lead to somebody else's files.
 
@@ -32,28 +32,22 @@ mod snapshot_reserve;
 mod volume;
 mod write_ahead;
 
-pub(crate) use atomic_file::write_file;
-pub use atomic_file::{NewFile, replace_file};
+pub use atomic_file::{NewFile, replace_file, write_file};
 pub use background_pace::{BackgroundPace, BackgroundSpeed};
-pub(crate) use config_files::RealConfigFiles;
+pub use config_files::{RealConfigFiles, read_text};
 pub use data_directory::{DataDirectory, PathTarget, Writer};
 pub use direct_io::PieceSize;
-pub(crate) use directory::sync_dir;
-pub use directory::{Directory, FileFacts};
+pub use directory::{Directory, FileFacts, sync_dir};
 pub use disk_usage::DiskUsage;
 pub use file_stamp::FileStamp;
-pub(crate) use gradual_removal::{FreeingPace, free_at_once, is_freeing, remove_gradually, wait_until_freed};
+pub use gradual_removal::{FreeingPace, free_at_once, is_freeing, remove_gradually, wait_until_freed};
 pub use load_database::{load_database, load_database_timed, load_database_until};
 pub use loader_threads::LoaderThreads;
 pub use log_padding::free_padding;
 pub use log_writer::{FlushConfig, LogOptions, LogReport, LogWriter, LogWriterStopped, WaitedTxns, WriterThread};
-pub(crate) use own_files::access_control_list;
-pub use own_files::{create_directory, open_unshared};
-pub(crate) use own_files::{create_file, create_subdirectory};
+pub use own_files::{access_control_list, create_directory, create_file, create_subdirectory, open_unshared};
 pub use read_only_disk::ReadOnlyDisk;
-pub use real_disk::{Directories, OpenError, RealDisk};
-pub(crate) use real_disk::{VERSION_DIR, is_same};
-pub(crate) use reporting_disk::ReportingDisk;
+pub use real_disk::{Directories, OpenError, RealDisk, VERSION_DIR, is_same};
+pub use reporting_disk::ReportingDisk;
 pub use snapshot_reserve::SnapshotReserve;
-pub(crate) use volume::is_out_of_space;
-pub use volume::{DiskSpace, Volume};
+pub use volume::{DiskSpace, Volume, is_out_of_space};

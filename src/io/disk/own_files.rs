@@ -18,7 +18,7 @@ const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
 
 /// Creates an empty file in place of any other of that name. If root creates it, it belongs to the owner of its directory: after
 /// one start as root, the server's own user must still be able to read it.
-pub(crate) fn create_file(dir: &Directory, name: &str) -> io::Result<File> {
+pub fn create_file(dir: &Directory, name: &str) -> io::Result<File> {
     let file = create_new(dir, name, 0o666)?;
     give_away(&file, &dir.metadata()?);
     Ok(file)
@@ -44,7 +44,7 @@ pub(super) fn create_file_like(dir: &Directory, name: &str, like: &Path) -> io::
 }
 
 /// A file's access control list as the kernel stores it; `None` if its mode says all.
-pub(crate) fn access_control_list(path: &Path) -> Option<Vec<u8>> {
+pub fn access_control_list(path: &Path) -> Option<Vec<u8>> {
     attribute(path, ACCESS_CONTROL_LIST)
 }
 
@@ -83,7 +83,7 @@ pub fn create_directory(dir: &Path) -> io::Result<()> {
 }
 
 /// Opens a directory in `parent`, and creates it like [`create_directory`] if it is missing.
-pub(crate) fn create_subdirectory(parent: &Directory, name: &str) -> io::Result<Directory> {
+pub fn create_subdirectory(parent: &Directory, name: &str) -> io::Result<Directory> {
     if let Err(error) = parent.make_subdirectory(name) {
         return parent.subdirectory(name).map_err(|_| name_inodes(error, parent));
     }

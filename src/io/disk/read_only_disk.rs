@@ -5,13 +5,14 @@ use std::collections::HashMap;
 use std::fs;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
+use zkd_core::database::storage::{Dir, Disk};
 
 use super::live_log::{LiveLog, WrittenEnd};
 use super::real_disk::{Directories, OpenError, VERSION_DIR, is_same, names, refuse_mixed_up};
-use crate::database::storage::{Dir, Disk};
 
 /// Data directories that are only read.
 #[derive(Debug)]

@@ -6,6 +6,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use zkd_core::database::storage::disk::is_unfinished_file;
+use zkd_core::database::storage::log_files::LogFile;
+use zkd_core::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
+use zkd_core::database::storage::{Dir, Disk};
+
 use super::atomic_file::{NewFile, replace};
 use super::data_directory::{DataDirectory, LockResult, Writer, are_same, lock};
 use super::direct_io::PieceSize;
@@ -16,10 +21,6 @@ use super::own_files::{create_directory, open_unshared};
 use super::read_ahead::PrefetchingReader;
 use super::snapshot_reserve::{SnapshotReserve, SpendingWriter};
 use super::volume::is_out_of_space;
-use crate::database::storage::disk::is_unfinished_file;
-use crate::database::storage::log_files::LogFile;
-use crate::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
-use crate::database::storage::{Dir, Disk};
 
 /// A smaller file is not worth the buffers and the thread of [`PrefetchingReader`].
 const READ_AHEAD_BYTES_MIN: u64 = 256 << 20;
@@ -327,7 +328,7 @@ fn lock_or_refuse(dir: &Directory, path: &Path) -> Result<bool, OpenError> {
 }
 
 /// Compares the directories and not their paths: a link to a directory is the same directory.
-pub(crate) fn is_same(a: &Path, b: &Path) -> io::Result<bool> {
+pub fn is_same(a: &Path, b: &Path) -> io::Result<bool> {
     let (a, b) = (fs::metadata(a)?, fs::metadata(b)?);
     Ok((a.dev(), a.ino()) == (b.dev(), b.ino()))
 }
@@ -348,16 +349,18 @@ fn io_at(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> OpenError {
     |source| OpenError::Io { path, source }
 }
 
-pub(crate) const VERSION_DIR: &str = "version-2";
+/// The directory in `dataDir` and `dataLogDir` that has the files.
+pub const VERSION_DIR: &str = "version-2";
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::config::Compression;
+    use zkd_core::database::storage::epochs::{EpochFile, read_epoch, write_epoch};
+    use zkd_core::database::storage::snapshot::Trailer;
+    use zkd_core::database::storage::snapshot_files::{SnapshotFile, looks_complete, write_snapshot};
+    use zkd_core::wire::ids::Zxid;
+
     use super::*;
-    use crate::database::storage::compression::Compression;
-    use crate::database::storage::epochs::{EpochFile, read_epoch, write_epoch};
-    use crate::database::storage::snapshot::Trailer;
-    use crate::database::storage::snapshot_files::{SnapshotFile, looks_complete, write_snapshot};
-    use crate::wire::ids::Zxid;
 
     fn directories(root: &Path, log_dir: &str) -> Directories {
         Directories { data_dir: root.join("data"), data_log_dir: root.join(log_dir), autocreate: true }

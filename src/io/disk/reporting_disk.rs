@@ -4,20 +4,19 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-
-use crate::database::storage::{Dir, Disk};
+use zkd_core::database::storage::{Dir, Disk};
 
 type OnRead = Arc<Mutex<dyn FnMut(usize) -> io::Result<()> + Send>>;
 
 /// Passes everything on to another disk.
-pub(crate) struct ReportingDisk<'d> {
+pub struct ReportingDisk<'d> {
     disk: &'d dyn Disk,
     on_read: OnRead,
 }
 
 impl<'d> ReportingDisk<'d> {
     /// `on_read` gets the number of bytes after each read. If it fails, so does the read.
-    pub(crate) fn new(disk: &'d dyn Disk, on_read: impl FnMut(usize) -> io::Result<()> + Send + 'static) -> Self {
+    pub fn new(disk: &'d dyn Disk, on_read: impl FnMut(usize) -> io::Result<()> + Send + 'static) -> Self {
         Self { disk, on_read: Arc::new(Mutex::new(on_read)) }
     }
 }

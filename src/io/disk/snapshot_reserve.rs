@@ -89,7 +89,7 @@ impl SnapshotReserve {
     }
 
     /// Holds at most this many bytes from now on.
-    pub(crate) fn shrink(&self, bytes: u64, pace: FreeingPace) {
+    pub fn shrink(&self, bytes: u64, pace: FreeingPace) {
         loop {
             let mut state = self.state.lock();
             let length = state.length();

@@ -90,7 +90,7 @@ fn blocks_for_root(total: u64, free: u64, available: u64) -> u64 {
 }
 
 /// Whether an error says that a volume or a quota is full.
-pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
+pub fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 

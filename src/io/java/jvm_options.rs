@@ -6,39 +6,39 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use crate::config::{is_zookeeper_property, jvm_property};
+use zkd_core::config::{is_zookeeper_property, jvm_property};
 
 /// The JVM's own variable whose options come first.
-pub(crate) const TOOL_VARIABLE: &str = "JAVA_TOOL_OPTIONS";
+pub const TOOL_VARIABLE: &str = "JAVA_TOOL_OPTIONS";
 /// The launcher puts these options before those on its command line.
 const LAUNCHER_VARIABLE: &str = "JDK_JAVA_OPTIONS";
 /// The JVM's own variable that takes precedence over its command line.
 const LAST_VARIABLE: &str = "_JAVA_OPTIONS";
 /// The variables that every JVM reads.
-pub(crate) const JVM_VARIABLES: [&str; 3] = [TOOL_VARIABLE, LAUNCHER_VARIABLE, LAST_VARIABLE];
+pub const JVM_VARIABLES: [&str; 3] = [TOOL_VARIABLE, LAUNCHER_VARIABLE, LAST_VARIABLE];
 
 /// A larger file is not one with options.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// Gets the value of an environment variable.
-pub(crate) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 /// Says where a file that the JVM names is seen from this process.
-pub(crate) type Locate<'a> = &'a dyn Fn(&str) -> PathBuf;
+pub type Locate<'a> = &'a dyn Fn(&str) -> PathBuf;
 
 /// The options of one JVM.
 #[derive(Debug, Default)]
-pub(crate) struct JvmOptions {
+pub struct JvmOptions {
     /// Later options take precedence.
-    pub(crate) options: Vec<String>,
+    pub options: Vec<String>,
     /// Why there may be more options. No entry contains the value of an option, which can be a password.
-    pub(crate) unreadable: Vec<String>,
+    pub unreadable: Vec<String>,
     /// The files that options were read from.
-    pub(crate) files: Vec<PathBuf>,
+    pub files: Vec<PathBuf>,
 }
 
 impl JvmOptions {
     /// The options of a JVM that has these `arguments` before its main class.
-    pub(crate) fn of_jvm(arguments: &[String], variable: Variables<'_>, locate: Locate<'_>) -> Self {
+    pub fn of_jvm(arguments: &[String], variable: Variables<'_>, locate: Locate<'_>) -> Self {
         let mut jvm = Self::default();
         for word in jvm.words_of_variable(TOOL_VARIABLE, variable) {
             jvm.add_option(word, locate);
@@ -56,12 +56,12 @@ impl JvmOptions {
     }
 
     /// The options of a JVM that a script starts in this directory, with the variables `names` on its command line.
-    pub(crate) fn of_script(names: &[&str], variable: Variables<'_>) -> Self {
+    pub fn of_script(names: &[&str], variable: Variables<'_>) -> Self {
         Self::of_script_at(names, variable, &|file| PathBuf::from(file))
     }
 
     /// Like [`Self::of_script`], for a script that runs elsewhere.
-    pub(crate) fn of_script_at(names: &[&str], variable: Variables<'_>, locate: Locate<'_>) -> Self {
+    pub fn of_script_at(names: &[&str], variable: Variables<'_>, locate: Locate<'_>) -> Self {
         let mut arguments = Vec::new();
         let mut unreadable = Vec::new();
         for name in names {
@@ -81,19 +81,19 @@ impl JvmOptions {
     }
 
     /// All system properties. Without `=`, a value is empty.
-    pub(crate) fn properties(&self) -> Vec<(String, String)> {
+    pub fn properties(&self) -> Vec<(String, String)> {
         self.options.iter().filter_map(|option| jvm_property(option)).collect()
     }
 
     /// The system properties that are settings of ZooKeeper.
-    pub(crate) fn settings(&self) -> Vec<(String, String)> {
+    pub fn settings(&self) -> Vec<(String, String)> {
         let mut settings = self.properties();
         settings.retain(|(name, _)| is_zookeeper_property(name));
         settings
     }
 
     /// A value for [`TOOL_VARIABLE`] that has these options.
-    pub(crate) fn as_variable(&self) -> String {
+    pub fn as_variable(&self) -> String {
         let quoted = |option: &String| format!("\"{}\"", option.replace('"', r#""'"'""#));
         self.options.iter().map(quoted).collect::<Vec<_>>().join(" ")
     }
@@ -144,7 +144,7 @@ impl JvmOptions {
 }
 
 /// The words of an `@FILE`; `None` if zkd cannot read it.
-pub(crate) fn argument_file(file: &Path) -> Option<Vec<String>> {
+pub fn argument_file(file: &Path) -> Option<Vec<String>> {
     read(file).and_then(|text| split(&text, Syntax::ArgumentFile)).ok()
 }
 

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use percent_encoding::percent_decode;
+use zkd_core::config::{JavaProperties, KerberosConfig, path_of_url};
 
-use crate::config::{JavaProperties, KerberosConfig, path_of_url};
-use crate::jvm_options::JvmOptions;
+use crate::java::jvm_options::JvmOptions;
 
 /// The properties that a JVM would have on this machine: its own, and the `-D` options in the variables `flags`, of which later ones
 /// take precedence. `variable` gets the value of an environment variable.
-pub(crate) fn system_properties(flags: &[&str], variable: &dyn Fn(&str) -> Option<String>) -> JavaProperties {
+pub fn system_properties(flags: &[&str], variable: &dyn Fn(&str) -> Option<String>) -> JavaProperties {
     let (name, home) = own_account().unzip();
     let directory = env::current_dir().ok().map(|directory| directory.display().to_string());
     let own = [
@@ -48,7 +48,7 @@ fn own_account() -> Option<(String, String)> {
 ///
 /// # Errors
 /// When a name refers to a property that is not set.
-pub(crate) fn locate_login_files(
+pub fn locate_login_files(
     jaas: &mut Option<PathBuf>,
     kerberos: &mut KerberosConfig,
     properties: &JavaProperties,
@@ -70,7 +70,7 @@ pub(crate) fn locate_login_files(
 }
 
 /// `path`, unless it is missing and exists when it is decoded as a part of a URL, where `%20` is a space.
-pub(super) fn existing_spelling(path: &Path) -> PathBuf {
+pub(crate) fn existing_spelling(path: &Path) -> PathBuf {
     let decoded = PathBuf::from(OsString::from_vec(percent_decode(path.as_os_str().as_bytes()).collect()));
     if !path.exists() && decoded.exists() { decoded } else { path.to_owned() }
 }

@@ -35,7 +35,7 @@ static HEAP_BYTES: LazyLock<Option<u64>> = LazyLock::new(|| {
 
 /// Makes the allocators reserve no more than their share. Call it before the first thread starts. Until then, a process
 /// with a limit has no arena.
-pub(crate) fn divide_address_space() {
+pub fn divide_address_space() {
     let Some(heap) = *HEAP_BYTES else { return };
     share_one_malloc_arena();
     if heap >= ARENA_BYTES_MIN {

@@ -2,13 +2,14 @@
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::{c_int, c_long};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use mimalloc::MiMalloc;
+use zkd_core::config::{HostResources, ThreadPlan};
 
 use super::spare_blocks::SpareBlocks;
-use crate::config::{HostResources, ThreadPlan};
-use crate::free_pages::{self, mi_option_get};
+use crate::memory::free_pages::{self, mi_option_get};
 
 /// mimalloc's `mi_option_purge_delay`, and its default: how long free memory is kept, ms.
 const PURGE_DELAY: c_int = 15;
@@ -153,7 +154,7 @@ pub(crate) fn share_one_malloc_arena() {
 }
 
 /// Makes the allocator return free memory soon if the server has little, unless `MIMALLOC_PURGE_DELAY` has set another delay.
-pub(crate) fn fit_allocator_to(host: &HostResources, threads: ThreadPlan) {
+pub fn fit_allocator_to(host: &HostResources, threads: ThreadPlan) {
     if host.has_little_memory() && mi_option_get(PURGE_DELAY) == DEFAULT_DELAY_MS {
         mi_option_set(PURGE_DELAY, SHORT_DELAY_MS);
     }
@@ -172,7 +173,7 @@ pub(crate) fn fit_allocator_to(host: &HostResources, threads: ThreadPlan) {
 
 /// Frees the spare blocks that no request has needed since the last call, and asks the threads to free their empty pages.
 #[expect(unsafe_code, reason = "it frees")]
-pub(crate) fn return_free_memory() {
+pub fn return_free_memory() {
     // SAFETY: a spare block is from `System`, with the layout that it is kept with.
     SPARE.take_unused(|block, layout| unsafe { System.dealloc(block, layout) });
     free_pages::request();

@@ -3,14 +3,15 @@
 //! mimalloc keeps pages of up to 4 MiB for each thread and block size. Only that thread can free them, and by itself it does so
 //! only while it allocates a lot. Without these functions, a thread would keep the memory of its last burst of work.
 
-#[cfg(target_os = "linux")]
-mod free_blocks;
-
 use std::cell::Cell;
 use std::ffi::{c_int, c_long};
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use tokio::sync::Notify;
+
+#[cfg(target_os = "linux")]
+use super::free_blocks;
 
 /// mimalloc's `mi_option_page_commit_on_demand`: with 1, only the used part of a page counts towards `RLIMIT_DATA`.
 #[cfg(target_os = "linux")]
@@ -42,13 +43,13 @@ fn collect(force: bool) {
 }
 
 /// For a thread that has finished rare work: frees all its empty pages, and returns all free memory now.
-pub(crate) fn free_now() {
+pub fn free_now() {
     collect(true);
 }
 
 /// For the thread of a runtime: at each [`request`], frees its empty pages, and returns the memory that has been free for long enough.
 /// The last page of a size outlasts up to 16 of these rounds, so a busy thread does not get new ones all the time.
-pub(crate) async fn free_on_request() {
+pub async fn free_on_request() {
     loop {
         REQUEST.notified().await;
         collect(false);

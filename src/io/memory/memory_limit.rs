@@ -3,14 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use rustix::process::{Resource, getrlimit};
-
-use crate::config::{HostResources, MappingLimits, MemoryConfig};
+use zkd_core::config::{HostResources, MappingLimits, MemoryConfig};
 
 /// Assumed if the system tells nothing.
 const FALLBACK_BYTES: u64 = 8 << 30;
 
 /// What this process may use, and what sets the limit on its memory.
-pub(crate) fn host_resources(config: &MemoryConfig) -> (HostResources, &'static str) {
+pub fn host_resources(config: &MemoryConfig) -> (HostResources, &'static str) {
     let (memory_bytes, source) = memory_limit(config);
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     (HostResources { cores, memory_bytes, limits: mapping_limits() }, source)

@@ -12,6 +12,8 @@ use socket2::SockRef;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
 use x509_parser::prelude::{FromDer, X509Certificate};
+use zkd_core::database::pipeline::{ClientConnection, ClientPortKind, logged_in};
+use zkd_core::metrics::Counter;
 
 use super::ClientContext;
 use super::connection::ConnectionIo;
@@ -19,8 +21,6 @@ use super::connection_group::ConnectionGroup;
 use super::connections::CertificateValidity;
 use super::own_connections::OwnRights;
 use super::word_thread::WordThread;
-use crate::database::pipeline::{ClientConnection, ClientPortKind, logged_in};
-use crate::metrics::Counter;
 use crate::security::tls::{Stream, TlsMode, explain_for_client};
 
 /// A connection on its way from the accepting thread to the thread that serves it.

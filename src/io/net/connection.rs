@@ -19,17 +19,17 @@ use std::time::Duration;
 use bytes::BufMut;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
+use zkd_core::config::CurrentValue;
+use zkd_core::database::pipeline::{
+    ClientConnection, ClientLimits, ConnectionPhase, Intake, UNREAD_COUNTED_BYTES_MIN, disconnect,
+};
+use zkd_core::metrics::Counter;
+use zkd_core::time::Millis;
+use zkd_core::wire::proto::KeeperFraming;
 
 use super::ClientContext;
 use super::connection_group::ConnectionGroup;
-use crate::config::CurrentValue;
-use crate::database::pipeline::{
-    ClientConnection, ClientLimits, ConnectionPhase, Intake, UNREAD_COUNTED_BYTES_MIN, disconnect,
-};
-use crate::metrics::Counter;
 use crate::security::tls::Stream;
-use crate::time::Millis;
-use crate::wire::proto::KeeperFraming;
 
 /// Size of the read buffer that all connections of a thread share.
 const SHARED_BUFFER_BYTES: usize = 64 * 1024;

@@ -17,10 +17,10 @@ use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::unconstrained;
+use zkd_core::database::pipeline::WriteRequest;
 
 use super::ClientEventSink;
 use super::word_thread::WordThread;
-use crate::database::pipeline::WriteRequest;
 
 /// The client connections of one thread. A *round* is one poll of the task that runs them.
 pub(super) struct ConnectionGroup {
@@ -139,12 +139,12 @@ impl ConnectionGroup {
 #[cfg(test)]
 mod tests {
     use tokio::sync::Notify;
+    use zkd_core::database::pipeline::{ClientConnection, ServerStatistics, SessionRequest};
+    use zkd_core::time::{self, WallTime};
+    use zkd_core::wire::ids::{ConnectionId, SessionId};
+    use zkd_core::wire::proto::OpCode;
 
     use super::*;
-    use crate::database::pipeline::{ClientConnection, ServerStatistics, SessionRequest};
-    use crate::time::{self, WallTime};
-    use crate::wire::ids::{ConnectionId, SessionId};
-    use crate::wire::proto::OpCode;
 
     #[derive(Default)]
     struct Batches(Mutex<Vec<usize>>);

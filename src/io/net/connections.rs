@@ -3,21 +3,22 @@
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
+use zkd_core::config::Config;
+use zkd_core::database::auth::{Identities, Identity};
+use zkd_core::database::pipeline::{
+    ClientConnection, ClientPortKind, ConnectionPhase, ConnectionState, Database, ServerStatistics,
+};
+use zkd_core::time::{Instant, Millis, Now};
+use zkd_core::wire::id_table::IdTable;
+use zkd_core::wire::ids::{ConnectionId, SessionId};
+use zkd_core::wire::proto::ConnectRequest;
 
 use super::drain::{Drain, DrainPhase};
 use super::rebalance::Comebacks;
-use crate::config::Config;
-use crate::database::auth::{Identities, Identity};
-use crate::database::pipeline::{
-    ClientConnection, ClientPortKind, ConnectionPhase, ConnectionState, Database, ServerStatistics,
-};
-use crate::time::{Instant, Millis, Now};
-use crate::wire::id_table::IdTable;
-use crate::wire::ids::{ConnectionId, SessionId};
-use crate::wire::proto::ConnectRequest;
 
 /// A surplus connection has this long to resume a session.
 const SURPLUS_TIMEOUT: Millis = Millis(1000);
@@ -318,8 +319,9 @@ impl Connections {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::time::WallTime;
+
     use super::*;
-    use crate::time::WallTime;
 
     const LOCAL: ([u8; 4], u16) = ([127, 0, 0, 1], 1);
 

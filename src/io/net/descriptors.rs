@@ -19,7 +19,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Which port has accepted a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum PortKind {
+pub enum PortKind {
     /// A client port.
     Client,
     /// The port of the admin server or of Prometheus. It still accepts connections when client ports do not, so that operators
@@ -29,7 +29,7 @@ pub(crate) enum PortKind {
 
 /// Refuses connections that would take the last descriptors, and logs that once a minute.
 #[derive(Debug)]
-pub(crate) struct DescriptorReserve {
+pub struct DescriptorReserve {
     port: PortKind,
     last_logged: Option<Instant>,
     /// Connections refused since then.
@@ -37,12 +37,13 @@ pub(crate) struct DescriptorReserve {
 }
 
 impl DescriptorReserve {
-    pub(crate) const fn new(port: PortKind) -> Self {
+    /// For the listener of this kind of port.
+    pub const fn new(port: PortKind) -> Self {
         Self { port, last_logged: None, refused: 0 }
     }
 
     /// Whether there are enough descriptors to keep a connection that was just accepted.
-    pub(crate) fn admits(&mut self, socket: &impl AsRawFd) -> bool {
+    pub fn admits(&mut self, socket: &impl AsRawFd) -> bool {
         let Some(limit) = getrlimit(Resource::Nofile).current else { return true };
         let is_admitted =
             u64::try_from(socket.as_raw_fd()).is_ok_and(|number| number < descriptors_max(self.port, limit));
@@ -53,7 +54,7 @@ impl DescriptorReserve {
     }
 
     /// Logs an `accept` error if it is caused by a lack of descriptors; returns whether it is.
-    pub(crate) fn log_if_shortage(&mut self, error: &io::Error) -> bool {
+    pub fn log_if_shortage(&mut self, error: &io::Error) -> bool {
         let is_exhausted = matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE));
         if is_exhausted {
             self.log_refusal();

@@ -7,9 +7,8 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 
 use parking_lot::Mutex;
-
-use crate::time::{Instant, Millis};
-use crate::wire::ids::SessionId;
+use zkd_core::time::{Instant, Millis};
+use zkd_core::wire::ids::SessionId;
 
 /// A closed session is refused for this fraction of its timeout. Clients pause between attempts, Java's for up to 2 s and kazoo
 /// for twice as long each time, and the next attempt must still be in time.

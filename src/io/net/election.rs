@@ -18,20 +18,20 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
+use zkd_core::config::{HostPort, is_wildcard};
+use zkd_core::replication::peer::Input;
+use zkd_core::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Membership, Notification, Standing};
+use zkd_core::wire::ids::Sid;
 
 use self::framing::{encode_hello, read_hello, read_message};
 use super::PeerInputSink;
 use super::ensemble_addresses::{EnsembleAddresses, MemberChanges};
 use super::exposure::warn_if_exposed;
 use super::quorum_sasl::QuorumSasl;
-use crate::config::{HostPort, is_wildcard};
-use crate::replication::peer::Input;
-use crate::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Membership, Notification, Standing};
 use crate::security::tls::{PeerCertificate, QuorumTls, Stream};
 use crate::sockets::connect::connect;
 use crate::sockets::listen::{keep_listening, listen_for_servers, listen_when_moved};
 use crate::sockets::resolve::cache_addresses;
-use crate::wire::ids::Sid;
 
 /// Delay between attempts to bind an address, up to the configured number of attempts.
 const BIND_RETRY: Duration = Duration::from_secs(1);

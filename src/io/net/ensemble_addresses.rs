@@ -6,13 +6,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use zkd_core::config::{ServerAddress, ServerSpec, is_loopback, is_wildcard};
+use zkd_core::replication::peer::LearnerPort;
+use zkd_core::replication::zab::{Ensemble, Membership, Proof, Standing};
+use zkd_core::wire::ids::Sid;
 
-use crate::config::{ServerAddress, ServerSpec, is_loopback, is_wildcard};
-use crate::replication::peer::LearnerPort;
-use crate::replication::zab::{Ensemble, Membership, Proof, Standing};
 use crate::security::tls::PeerCertificate;
 use crate::sockets::resolve::has_cached_address;
-use crate::wire::ids::Sid;
 
 /// How many different ids may connect that are in no configuration. Each id takes memory until the process ends.
 const STRANGERS_MAX: usize = 1024;

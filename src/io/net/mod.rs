@@ -22,30 +22,28 @@ mod rebalance;
 mod throttle;
 mod word_thread;
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
 pub use client_port::{ClientPort, ClientPortConfig, ListenError, check_port_free, listen};
 pub use connections::{Connections, is_own_connection};
-pub(crate) use descriptors::{DescriptorReserve, PortKind};
+pub use descriptors::{DescriptorReserve, PortKind};
 pub use drain::{Departure, DepartureState, Drain, DrainPhase};
 pub use election::{ElectionPort, ElectionPortConfig};
 pub use ensemble_addresses::EnsembleAddresses;
 pub use own_connections::{OwnConnections, OwnRights};
-pub(crate) use quorum::bytes_from_leaders;
-pub use quorum::{QuorumPort, QuorumPortConfig};
+pub use quorum::{QuorumPort, QuorumPortConfig, bytes_from_leaders};
 pub use quorum_sasl::{QuorumLoginConfig, QuorumSasl, ShownLogin};
 pub use rebalance::Comebacks;
 pub use throttle::Throttles;
-
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-
-use crate::config::Reloadable;
-use crate::database::pipeline::{
+use zkd_core::config::Reloadable;
+use zkd_core::database::pipeline::{
     AdmissionControl, ClientConnection, ClientLimits, ClientPortKind, ServerStatistics, SessionRequest, SharedDatabase,
     WriteRequest,
 };
-use crate::replication::peer::Input;
-use crate::time::Now;
-use crate::wire::ids::ConnectionId;
+use zkd_core::replication::peer::Input;
+use zkd_core::time::Now;
+use zkd_core::wire::ids::ConnectionId;
 
 /// Where client connections send what only the event loop can handle. Its methods never block. [`ClientLimits`] bounds how
 /// much is in flight, so the event loop's queue needs no limit of its own.

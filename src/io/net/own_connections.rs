@@ -7,9 +7,9 @@ use std::os::unix::net::UnixStream;
 use std::sync::OnceLock;
 
 use tokio::sync::mpsc;
+use zkd_core::database::auth::{AuthConfig, Identity};
 
 use super::accepted::IncomingConnection;
-use crate::database::auth::{AuthConfig, Identity};
 
 /// What a connection of the server to itself may do.
 #[derive(Clone, PartialEq, Eq, Debug)]

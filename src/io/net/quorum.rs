@@ -11,38 +11,38 @@ mod signs_of_life;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+pub use receiver::bytes_from_leaders;
 use socket2::{SockRef, Socket};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
+use zkd_core::database::pipeline::SharedDatabase;
+use zkd_core::database::tree::TreeOptions;
+use zkd_core::events::Event;
+use zkd_core::metrics::{LearnerMetrics, Metrics, ObserverConnection};
+use zkd_core::replication::peer::{Input, LearnerPort, SnapshotStart};
+use zkd_core::replication::zab::{FromLeaderDecoder, scan_packets};
+use zkd_core::time::{self};
+use zkd_core::wire::ids::{LinkId, Sid};
 
 use self::pacing::{Pacing, TransferState};
-pub(crate) use self::receiver::bytes_from_leaders;
 use self::receiver::{is_unreadable, receive_from_leader};
 use self::sender::{Outgoing, send_all};
 use self::signs_of_life::{SharedSender, SignsOfLife};
-
 use super::PeerInputSink;
 use super::ensemble_addresses::EnsembleAddresses;
 use super::quorum_sasl::QuorumSasl;
-use crate::database::pipeline::SharedDatabase;
-use crate::database::tree::TreeOptions;
 use crate::disk::LoaderThreads;
-use crate::events::Event;
-use crate::metrics::{LearnerMetrics, Metrics, ObserverConnection};
-use crate::replication::peer::{Input, LearnerPort, SnapshotStart};
-use crate::replication::zab::{FromLeaderDecoder, scan_packets};
 use crate::security::tls::QuorumTls;
 use crate::sockets::connect::connect;
 use crate::sockets::listen::keep_listening;
-use crate::time::{self};
-use crate::wire::ids::{LinkId, Sid};
 
 /// If memory allows, this many bytes may be queued for a learner, or twice the size of the tree. Beyond that a snapshot costs less
 /// than the queue.
@@ -363,7 +363,7 @@ impl QuorumPort {
 
     /// The handle with which another thread speaks for the event loop.
     #[must_use]
-    pub(crate) fn signs_of_life(&self) -> SignsOfLife {
+    pub fn signs_of_life(&self) -> SignsOfLife {
         self.signs_of_life.clone()
     }
 

@@ -4,26 +4,25 @@
 //! Authentication is enabled in three rolling restarts. First each server checks the credentials of others, then it presents its
 //! own, and finally it refuses servers that do not authenticate.
 
-use std::fmt;
-use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+use std::{fmt, io};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
-
-use super::ensemble_addresses::EnsembleAddresses;
-use crate::config::HostPort;
-use crate::config::SaslCredentials;
-use crate::database::auth::sasl::{
+use zkd_core::config::{HostPort, SaslCredentials};
+use zkd_core::database::auth::sasl::{
     LoginContext, LoginExchange, LoginStep, SaslError, SaslLogins, SaslMechanism, SaslService, SaslUser, TicketLogin,
     respond_to_challenge,
 };
-use crate::replication::zab::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
+use zkd_core::replication::zab::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
+use zkd_core::wire::kerberos::{Krb5Conf, Principal, PrincipalError, ServiceTicket};
+
+use super::ensemble_addresses::EnsembleAddresses;
 use crate::security::tls::{Stream, is_refusal};
 use crate::security::{KerberosLogin, TicketError, wall_clock};
-use crate::wire::kerberos::{Krb5Conf, Principal, PrincipalError, ServiceTicket};
 
 /// Which logins this server accepts, and how it logs in itself.
 #[derive(Debug)]

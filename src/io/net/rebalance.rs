@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
-use crate::time::{Instant, Millis};
-use crate::wire::ids::SessionId;
+use zkd_core::time::{Instant, Millis};
+use zkd_core::wire::ids::SessionId;
 
 /// After this time a client is tried again: its connection string or the network may have changed.
 const REMEMBERED_FOR: Millis = Millis(600_000);

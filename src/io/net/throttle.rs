@@ -5,12 +5,12 @@ mod sessions;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use zkd_core::config::Config;
+use zkd_core::metrics::{BasicSummary, Counter, Metrics};
+use zkd_core::time::Instant;
+use zkd_core::wire::ids::SessionId;
 
 use self::sessions::TokenBucket;
-use crate::config::Config;
-use crate::metrics::{BasicSummary, Counter, Metrics};
-use crate::time::Instant;
-use crate::wire::ids::SessionId;
 
 /// The throttle for new sessions.
 #[derive(Debug)]

@@ -1,15 +1,14 @@
 //! The thread that runs slow four-letter words, one word or slice at a time. It may block, for instance while it queries the event
 //! loop, but never waits for a client.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
-use std::thread;
+use std::{io, thread};
 
 use tokio::sync::oneshot;
+use zkd_core::database::pipeline::ClientConnection;
 
 use super::{DeferredResponse, ResponseSlices};
-use crate::database::pipeline::ClientConnection;
 
 type WordJob = Box<dyn FnOnce() + Send>;
 
@@ -32,7 +31,7 @@ impl WordThread {
         let answer_all = move || {
             for job in waiting {
                 job();
-                crate::free_pages::free_if_requested();
+                crate::memory::free_pages::free_if_requested();
             }
         };
         thread::Builder::new().name("words".to_owned()).spawn(answer_all)?;

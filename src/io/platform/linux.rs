@@ -27,9 +27,9 @@ use thread_priority::{
 };
 
 /// A directory with one entry for each open file of this process.
-pub(crate) const DESCRIPTORS_DIR: &str = "/proc/self/fd";
+pub const DESCRIPTORS_DIR: &str = "/proc/self/fd";
 /// A shell command that prints the exported variables, each followed by a zero byte.
-pub(crate) const PRINT_ENVIRONMENT: &str = "command -p cat /proc/self/environ";
+pub const PRINT_ENVIRONMENT: &str = "command -p cat /proc/self/environ";
 /// Opens a directory only to reach its files, which needs no permission to list it.
 pub(crate) const SEARCH_ONLY: OFlags = OFlags::PATH;
 
@@ -40,7 +40,7 @@ pub(crate) fn set_direct(file: &File, direct: bool) -> io::Result<()> {
 }
 
 /// Allocates disk space for a range of a file, and extends the file to its end.
-pub(crate) fn allocate(file: &File, offset: u64, bytes: u64) -> rustix::io::Result<()> {
+pub fn allocate(file: &File, offset: u64, bytes: u64) -> rustix::io::Result<()> {
     fallocate(file, FallocateFlags::empty(), offset, bytes)
 }
 
@@ -88,12 +88,12 @@ pub(crate) fn punch_hole(file: &File, offset: u64, bytes: u64) -> io::Result<()>
 }
 
 /// Advises the kernel to remove a file from the page cache.
-pub(crate) fn drop_from_cache(file: &File) {
+pub fn drop_from_cache(file: &File) {
     let _only_advice = fadvise(file, 0, None, Advice::DontNeed);
 }
 
 /// Swaps two paths atomically.
-pub(crate) fn exchange(one: &Path, other: &Path) -> io::Result<()> {
+pub fn exchange(one: &Path, other: &Path) -> io::Result<()> {
     Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?)
 }
 
@@ -109,12 +109,12 @@ pub(crate) fn without_unacknowledged_timeout(builder: reqwest::ClientBuilder) ->
 
 /// Makes a socket queue little more than it has sent (`TCP_NOTSENT_LOWAT`). Otherwise it queues megabytes, and is writable again
 /// only when a third of them is gone, so that a slow reader looks like a stuck one.
-pub(crate) fn keep_little_unsent(socket: &socket2::Socket) {
+pub fn keep_little_unsent(socket: &socket2::Socket) {
     let _if_supported = socket.set_tcp_notsent_lowat(64 << 10);
 }
 
 /// The address of a local socket that has no file: unix(7).
-pub(crate) fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
+pub fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
 }
 
@@ -154,17 +154,17 @@ fn parse_listener(line: &str) -> Option<(std::net::SocketAddr, u32)> {
 }
 
 /// Reads a file below `/proc` or `/sys`. Bytes that are not UTF-8 are replaced.
-pub(crate) fn read_kernel_file(path: impl AsRef<Path>) -> io::Result<String> {
+pub fn read_kernel_file(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&fs::read(path)?).into_owned())
 }
 
 /// The program of this process, even after an upgrade has replaced its file.
-pub(crate) fn own_program() -> io::Result<PathBuf> {
+pub fn own_program() -> io::Result<PathBuf> {
     Ok("/proc/self/exe".into())
 }
 
 /// Fills `bytes` with cryptographically secure random ones. Shortly after boot, this may wait for entropy.
-pub(crate) fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
+pub fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
     let mut drawn = 0;
     while drawn < bytes.len() {
         drawn += retry_on_intr(|| getrandom(&mut bytes[drawn..], GetRandomFlags::empty()))?;
@@ -173,30 +173,30 @@ pub(crate) fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
 }
 
 /// Raises the limit of open files as far as the system allows.
-pub(crate) fn raise_descriptor_limit() -> io::Result<()> {
+pub fn raise_descriptor_limit() -> io::Result<()> {
     let limit = getrlimit(Resource::Nofile);
     Ok(setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?)
 }
 
 /// Disables transparent huge pages for this process.
-pub(crate) fn disable_huge_pages() -> io::Result<()> {
+pub fn disable_huge_pages() -> io::Result<()> {
     Ok(rustix::thread::disable_transparent_huge_pages(true)?)
 }
 
 /// Sets the niceness of the calling thread alone.
-pub(crate) fn set_thread_niceness(niceness: i32) -> io::Result<()> {
+pub fn set_thread_niceness(niceness: i32) -> io::Result<()> {
     Ok(setpriority_process(None, niceness)?)
 }
 
 /// Makes the calling thread give up its processor as soon as another thread wants it (`SCHED_IDLE`).
-pub(crate) fn make_thread_idle() {
+pub fn make_thread_idle() {
     let idle = ThreadSchedulePolicy::Normal(NormalThreadSchedulePolicy::Idle);
     // After it has set the policy, this sets the niceness to 0. That fails without root, and does not matter to an idle thread.
     let _niceness_stays = set_thread_priority_and_policy(thread_native_id(), ThreadPriority::Min, idle);
 }
 
 /// Whether the process exits within this time.
-pub(crate) fn exits_within(pid: Pid, time: Duration) -> bool {
+pub fn exits_within(pid: Pid, time: Duration) -> bool {
     match (pidfd_open(pid, PidfdFlags::empty()), Timespec::try_from(time)) {
         (Ok(process), Ok(time)) => {
             poll(&mut [PollFd::new(&process, PollFlags::IN)], Some(&time)).is_ok_and(|ready| ready > 0)

@@ -6,11 +6,12 @@
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;
 #[cfg_attr(not(test), allow(dead_code, reason = "Linux needs only some of the fallbacks"))]
+#[allow(missing_docs, unreachable_pub, reason = "each item stands in for the one of its name in linux.rs")]
 mod portable;
 #[cfg(test)]
 mod tests;
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
-pub(crate) use linux::*;
+pub use linux::*;
 #[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
-pub(crate) use portable::*;
+pub use portable::*;

@@ -11,8 +11,8 @@ use rustix::fs::OFlags;
 use rustix::io::Errno;
 use rustix::process::{Pid, Resource, Rlimit, WaitId, WaitIdOptions, getrlimit, setrlimit, test_kill_process, waitid};
 
-pub(crate) const DESCRIPTORS_DIR: &str = "/dev/fd";
-pub(crate) const PRINT_ENVIRONMENT: &str = "command -p env -0";
+pub const DESCRIPTORS_DIR: &str = "/dev/fd";
+pub const PRINT_ENVIRONMENT: &str = "command -p env -0";
 pub(crate) const SEARCH_ONLY: OFlags = OFlags::empty();
 
 /// `OPEN_MAX` of macOS, which refuses a higher limit although it reports that there is no maximum: setrlimit(2).
@@ -23,7 +23,7 @@ pub(crate) fn set_direct(_: &File, direct: bool) -> io::Result<()> {
     if direct { Err(Errno::OPNOTSUPP.into()) } else { Ok(()) }
 }
 
-pub(crate) fn allocate(_: &File, _offset: u64, _bytes: u64) -> rustix::io::Result<()> {
+pub fn allocate(_: &File, _offset: u64, _bytes: u64) -> rustix::io::Result<()> {
     Err(Errno::OPNOTSUPP)
 }
 
@@ -43,9 +43,9 @@ pub(crate) fn punch_hole(_: &File, _offset: u64, _bytes: u64) -> io::Result<()> 
     Err(Errno::OPNOTSUPP.into())
 }
 
-pub(crate) fn drop_from_cache(_: &File) {}
+pub fn drop_from_cache(_: &File) {}
 
-pub(crate) fn exchange(_: &Path, _: &Path) -> io::Result<()> {
+pub fn exchange(_: &Path, _: &Path) -> io::Result<()> {
     Err(Errno::OPNOTSUPP.into())
 }
 
@@ -59,11 +59,11 @@ pub(crate) fn without_unacknowledged_timeout(builder: reqwest::ClientBuilder) ->
 }
 
 /// A fixed buffer also limits what is in flight, which slows down distant clients.
-pub(crate) fn keep_little_unsent(socket: &socket2::Socket) {
+pub fn keep_little_unsent(socket: &socket2::Socket) {
     let _if_supported = socket.set_send_buffer_size(64 << 10);
 }
 
-pub(crate) fn abstract_address(_: &[u8]) -> io::Result<SocketAddr> {
+pub fn abstract_address(_: &[u8]) -> io::Result<SocketAddr> {
     Err(needs_linux())
 }
 
@@ -75,36 +75,36 @@ pub(crate) fn tcp_listeners() -> io::Result<Vec<(std::net::SocketAddr, u32)>> {
     Err(needs_linux())
 }
 
-pub(crate) fn read_kernel_file(_: impl AsRef<Path>) -> io::Result<String> {
+pub fn read_kernel_file(_: impl AsRef<Path>) -> io::Result<String> {
     Err(needs_linux())
 }
 
-pub(crate) fn own_program() -> io::Result<PathBuf> {
+pub fn own_program() -> io::Result<PathBuf> {
     std::env::current_exe()
 }
 
-pub(crate) fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
+pub fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
     File::open("/dev/urandom")?.read_exact(bytes)
 }
 
-pub(crate) fn raise_descriptor_limit() -> io::Result<()> {
+pub fn raise_descriptor_limit() -> io::Result<()> {
     let limit = getrlimit(Resource::Nofile);
     let allowed = limit.maximum.unwrap_or(u64::MAX).min(DESCRIPTORS_MAX);
     Ok(setrlimit(Resource::Nofile, Rlimit { current: limit.current.map(|current| current.max(allowed)), ..limit })?)
 }
 
-pub(crate) fn disable_huge_pages() -> io::Result<()> {
+pub fn disable_huge_pages() -> io::Result<()> {
     Ok(())
 }
 
 /// Elsewhere a niceness belongs to the whole process, so it would slow down the clients.
-pub(crate) fn set_thread_niceness(_: i32) -> io::Result<()> {
+pub fn set_thread_niceness(_: i32) -> io::Result<()> {
     Err(needs_linux())
 }
 
-pub(crate) fn make_thread_idle() {}
+pub fn make_thread_idle() {}
 
-pub(crate) fn exits_within(pid: Pid, time: Duration) -> bool {
+pub fn exits_within(pid: Pid, time: Duration) -> bool {
     let began = Instant::now();
     // A child that has exited still accepts signals until its parent waits for it.
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;

@@ -11,12 +11,12 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
+use zkd_core::wire::kerberos::{KdcAddress, KdcError, Krb5Conf, TOKEN_BYTES_MAX};
 
 use super::kdc_locator::KdcLocator;
 use super::kerberos::TicketError;
 use crate::sockets::connect::connect_udp;
 use crate::sockets::resolve::resolve;
-use crate::wire::kerberos::{KdcAddress, KdcError, Krb5Conf, TOKEN_BYTES_MAX};
 
 /// How long an attempt runs alone before the next one starts.
 const HEAD_START: Duration = Duration::from_secs(1);

@@ -6,9 +6,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use zkd_core::wire::kerberos::{KdcAddress, Krb5Conf};
+
 use super::kerberos::TicketError;
 use crate::sockets::srv::{look_up_service, system_name_servers};
-use crate::wire::kerberos::{KdcAddress, Krb5Conf};
 
 /// How long records are used without another lookup: for all requests of a login, but not for the next login.
 const RECORDS_LIFETIME: Duration = Duration::from_secs(10);
@@ -84,7 +85,8 @@ impl KdcLocator {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+    use std::sync::atomic::AtomicBool;
+    use std::sync::atomic::Ordering::Relaxed;
 
     use super::*;
     use crate::security::kerberos_files::tests::conf;

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use zkd_core::time::{Millis, WallTime};
+use zkd_core::wire::kerberos::{KdcError, Krb5Conf, Principal, ServiceTicket};
 
 use super::kerberos_fetcher::{REALMS_MAX, TicketFetcher, TicketOrder};
 use super::kerberos_files::KerberosCredentials;
-use crate::time::{Millis, WallTime};
-use crate::wire::kerberos::{KdcError, Krb5Conf, Principal, ServiceTicket};
 
 /// Delay after a failed attempt to replace a ticket that is still valid. Java's clients wait as long.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(60);
@@ -242,7 +242,7 @@ pub(super) fn run_blocking<T>(work: impl Future<Output = T>) -> Result<T, Ticket
 }
 
 /// Reads the wall clock.
-pub(crate) fn wall_clock() -> WallTime {
+pub fn wall_clock() -> WallTime {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     WallTime::UNIX_EPOCH + Millis::from_duration(since_epoch)
 }

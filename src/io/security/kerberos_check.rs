@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::thread;
 
+use zkd_core::config::KerberosClient;
+use zkd_core::wire::kerberos::Krb5Conf;
+
 use super::kdc_locator::KdcLocator;
 use super::kerberos::run_blocking;
 use super::kerberos_files::{KerberosCredentials, kerberos_credentials};
-use crate::config::KerberosClient;
-use crate::wire::kerberos::Krb5Conf;
 
 /// The result of [`check_kerberos_client`].
 #[derive(Debug, Default)]

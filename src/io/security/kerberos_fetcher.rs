@@ -4,13 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
+use zkd_core::wire::kerberos::{KdcStep, KeytabLogin, Krb5Conf, Principal, ServiceTicket, TicketRequest, Wanted};
+
 use super::kdc::KdcClient;
 use super::kerberos::{TicketError, wall_clock, warn_of_old_ticket};
 use super::kerberos_files::KerberosCredentials;
 use super::keytab_files::read_keytab;
 use super::random::secret_bytes;
 use super::ticket_cache::CacheLocation;
-use crate::wire::kerberos::{KdcStep, KeytabLogin, Krb5Conf, Principal, ServiceTicket, TicketRequest, Wanted};
 
 /// The maximum number of realms on the trust path from the client's realm to the service's.
 pub(super) const REALMS_MAX: usize = 10;

@@ -6,11 +6,13 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
+use zkd_core::config::{KerberosClient, KerberosConfig, TicketCache, decode};
+use zkd_core::wire::kerberos::{
+    ConfFile, Include, Krb5Conf, Krb5ConfError, Principal, PrincipalError, is_included_name,
+};
 
 use super::keytab_files::keytab_path;
 use super::ticket_cache::CacheLocation;
-use crate::config::{KerberosClient, KerberosConfig, TicketCache, decode};
-use crate::wire::kerberos::{ConfFile, Include, Krb5Conf, Krb5ConfError, Principal, PrincipalError, is_included_name};
 
 /// The longest accepted `krb5.conf`, bytes.
 const CONF_BYTES_MAX: usize = 1 << 20;

@@ -6,7 +6,7 @@ use std::io;
 ///
 /// # Errors
 /// When the system has no random numbers, for example because its kernel is older than Linux 3.17.
-pub(crate) fn secret_bytes<const N: usize>() -> io::Result<[u8; N]> {
+pub fn secret_bytes<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     crate::platform::fill_random(&mut bytes)?;
     Ok(bytes)

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 use rustix::process::{geteuid, getuid};
+use zkd_core::config::TicketCache;
+use zkd_core::wire::kerberos::{CREDENTIAL_CACHE_BYTES_MAX, CredentialCache, Krb5Conf, Principal, ServiceTicket};
 
 use super::kerberos::{TicketError, wall_clock};
 use super::kerberos_files::{expand_home, read_secret};
-use crate::config::TicketCache;
-use crate::wire::kerberos::{CREDENTIAL_CACHE_BYTES_MAX, CredentialCache, Krb5Conf, Principal, ServiceTicket};
 
 /// The types of caches that are not files. Java cannot read them either.
 const OTHER_TYPES: [&str; 7] = ["KEYRING", "KCM", "API", "MEMORY", "MSLSA", "SCC", "XCACHE"];
@@ -156,11 +156,12 @@ fn user_name() -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::time::Millis;
+    use zkd_core::wire::kerberos::kdc_tests::cache_file;
+    use zkd_core::wire::kerberos::tests::principal;
+
     use super::*;
     use crate::security::kerberos_files::tests::conf;
-    use crate::time::Millis;
-    use crate::wire::kerberos::kdc_tests::cache_file;
-    use crate::wire::kerberos::tests::principal;
 
     const DAY: Millis = Millis(86_400_000);
 

@@ -1,11 +1,9 @@
 //! Notices when files with keys or certificates have changed, and has them read again until that succeeds.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, io, thread};
 
 use parking_lot::Mutex;
 
@@ -17,7 +15,7 @@ const PAUSE_FACTOR: u32 = 20;
 
 /// Files that are read together, such as a key store and the file with its password.
 #[derive(Debug)]
-pub(crate) struct WatchedFiles {
+pub struct WatchedFiles {
     paths: Vec<PathBuf>,
     state: Mutex<WatchedState>,
 }
@@ -39,7 +37,7 @@ struct FailedRead {
 
 impl WatchedFiles {
     /// Call this before the files are read for the first time, so that no change is missed.
-    pub(crate) fn new(paths: Vec<PathBuf>) -> Self {
+    pub fn new(paths: Vec<PathBuf>) -> Self {
         let state = Mutex::new(WatchedState { in_use: versions(&paths), failure: None });
         Self { paths, state }
     }
@@ -51,7 +49,7 @@ impl WatchedFiles {
 
     /// Calls `read` if the files differ from those that it last accepted. Returns its result if that should be logged: a failure
     /// that only repeats the previous one is `None`.
-    pub(crate) fn reload(&self, read: impl FnOnce() -> Result<(), String>) -> Option<Result<(), String>> {
+    pub fn reload(&self, read: impl FnOnce() -> Result<(), String>) -> Option<Result<(), String>> {
         let mut state = self.state.lock();
         let (versions, began) = (versions(&self.paths), Instant::now());
         if versions == state.in_use {
@@ -76,7 +74,7 @@ impl WatchedFiles {
 ///
 /// # Errors
 /// When the system refuses to start a thread.
-pub(crate) fn reload_regularly<T: Send + 'static>(thread_name: &str, all: Vec<T>, reload: fn(&T)) -> io::Result<()> {
+pub fn reload_regularly<T: Send + 'static>(thread_name: &str, all: Vec<T>, reload: fn(&T)) -> io::Result<()> {
     if all.is_empty() {
         return Ok(());
     }

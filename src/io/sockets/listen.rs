@@ -20,7 +20,7 @@ const OWN_NAME_CHECK: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// The error of the last address.
-pub(crate) async fn listen_on(address: &str, backlog: i32) -> io::Result<TcpListener> {
+pub async fn listen_on(address: &str, backlog: i32) -> io::Result<TcpListener> {
     let mut failure = no_address();
     for resolved in resolve(address.to_owned()).await? {
         match bind(resolved).and_then(|socket| listening(socket, backlog)) {

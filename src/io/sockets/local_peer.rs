@@ -27,7 +27,7 @@ fn maps_all_users(map: &str) -> bool {
 
 /// Whether the kernel reports this very process as the peer, as gVisor did for every peer before November 2025.
 /// No process of zkd calls itself.
-pub(crate) fn hides_peer(socket: &UnixStream) -> bool {
+pub fn hides_peer(socket: &UnixStream) -> bool {
     let pid = socket.peer_cred().ok().and_then(|peer| peer.pid());
     pid == Some(rustix::process::getpid().as_raw_nonzero().get())
 }
@@ -37,7 +37,7 @@ fn credentials(socket: &UnixStream) -> Option<UCred> {
 }
 
 /// The peer's user ID, if it is proven to be root or the user of this process.
-pub(crate) fn root_or_own_user(socket: &UnixStream) -> Option<u32> {
+pub fn root_or_own_user(socket: &UnixStream) -> Option<u32> {
     let peer = credentials(socket)?;
     let uid = peer.uid();
     let own = rustix::process::geteuid().as_raw();
@@ -51,7 +51,7 @@ pub(crate) fn root_or_own_user(socket: &UnixStream) -> Option<u32> {
 }
 
 /// Whether the peer is the user who listens at one of these TCP `addresses`, on this host.
-pub(crate) fn listens_at(socket: &UnixStream, addresses: &[SocketAddr]) -> bool {
+pub fn listens_at(socket: &UnixStream, addresses: &[SocketAddr]) -> bool {
     credentials(socket).is_some_and(|peer| has_listeners(peer.uid(), addresses))
 }
 

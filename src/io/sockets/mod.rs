@@ -2,7 +2,7 @@
 
 pub(crate) mod caller_names;
 pub(crate) mod connect;
-pub(crate) mod listen;
-pub(crate) mod local_peer;
-pub(crate) mod resolve;
+pub mod listen;
+pub mod local_peer;
+pub mod resolve;
 pub(crate) mod srv;

@@ -9,8 +9,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
+use zkd_core::config::{AddressOrder, Config};
 
-use crate::config::{AddressOrder, Config};
 use crate::workers::WorkerPool;
 
 /// For this time after a lookup has begun, callers wait for it although the name is cached. A healthy name server is faster, so a
@@ -32,7 +32,7 @@ static LOOKUPS: WorkerPool = WorkerPool::new("lookup", 16, || ());
 static FAMILIES: Mutex<(bool, AddressOrder)> = Mutex::new((false, AddressOrder::Ipv4First));
 
 /// Makes [`resolve`] follow a server's settings for IPv4 and IPv6.
-pub(crate) fn choose_families(config: &Config) {
+pub fn choose_families(config: &Config) {
     *FAMILIES.lock() = (config.only_ipv4, config.address_order);
 }
 
@@ -51,7 +51,7 @@ fn apply_families(found: &mut Vec<SocketAddr>, (only_ipv4, order): (bool, Addres
 }
 
 /// Resolves `host:port`, for listening or for connecting to a member. By default, IPv4 addresses come first, as in Java.
-pub(crate) async fn resolve(address: String) -> io::Result<Vec<SocketAddr>> {
+pub async fn resolve(address: String) -> io::Result<Vec<SocketAddr>> {
     let (host, port) = address.rsplit_once(':').unwrap_or((&address, ""));
     let port = port.parse().map_err(|_| io::Error::other(format!("there is no port in {address}")))?;
     let mut found = with_port(CACHE.resolve(look_up, host, |_| true).await, &address, port)?;
@@ -61,7 +61,7 @@ pub(crate) async fn resolve(address: String) -> io::Result<Vec<SocketAddr>> {
 
 /// The addresses for a request to a server, in the system's order. Call it before the timeout for the response begins: a slow name
 /// server says nothing about that server. Only the first request to a host waits long.
-pub(crate) async fn locate(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+pub async fn locate(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let time_limit = if CACHE.has_failed(host) { RETRY_WAIT } else { FIRST_WAIT };
     let found = timeout(time_limit, CACHE.resolve(look_up, host, |_| true)).await;
     with_port(found.unwrap_or_else(|_| CACHE.cached(host)), host, port)

@@ -10,9 +10,10 @@ use super::journal::priority_prefix;
 use super::safe_text::SafeLines;
 
 /// The exit status for an invalid command line or configuration (CF-01).
-pub(crate) const INVOCATION_ERROR: u8 = 2;
+pub const INVOCATION_ERROR: u8 = 2;
 
-pub(crate) fn exit_code(outcome: anyhow::Result<ExitCode>) -> ExitCode {
+/// The exit status for the outcome of a command. Reports its error.
+pub fn exit_code(outcome: anyhow::Result<ExitCode>) -> ExitCode {
     outcome.unwrap_or_else(|error| {
         report_error(&error);
         if interrupt::is_interrupted(&error) { ExitCode::from(interrupt::INTERRUPTED) } else { ExitCode::FAILURE }
@@ -20,7 +21,7 @@ pub(crate) fn exit_code(outcome: anyhow::Result<ExitCode>) -> ExitCode {
 }
 
 /// Prints an error for the user. Standard error may be closed.
-pub(crate) fn report_error(error: &anyhow::Error) {
+pub fn report_error(error: &anyhow::Error) {
     let (text, priority) = (error_text(error), priority_prefix(Level::ERROR));
     let lines: String = text.split('\n').flat_map(|line| [priority, line, "\n"]).collect();
     let _closed = io::stderr().write_all(lines.as_bytes());

@@ -10,12 +10,13 @@ static IS_JOURNAL: LazyLock<bool> = LazyLock::new(|| {
     own.is_ok_and(|own| std::env::var("JOURNAL_STREAM") == Ok(own))
 });
 
-pub(crate) fn is_journal() -> bool {
+/// Whether standard error is connected to journald.
+pub fn is_journal() -> bool {
     *IS_JOURNAL
 }
 
 /// What a line begins with, to tell journald its priority. It is empty for any other output.
-pub(crate) fn priority_prefix(level: Level) -> &'static str {
+pub fn priority_prefix(level: Level) -> &'static str {
     match level {
         _ if !is_journal() => "",
         Level::ERROR => "<3>",

@@ -1,9 +1,8 @@
 //! Reaps orphans. The first process of a container inherits each process whose parent has exited, such as what a health check
 //! leaves behind. Unless it waits for them, they use up the container's process limit.
 
-use std::io;
 use std::sync::{Mutex, PoisonError};
-use std::thread;
+use std::{io, thread};
 
 use rustix::process::{WaitOptions, getpid, wait};
 use tokio::signal::unix::{SignalKind, signal};
@@ -14,7 +13,7 @@ use super::signals::runtime;
 static CHILDREN: Mutex<()> = Mutex::new(());
 
 /// Starts a thread that reaps orphans, if this is the first process.
-pub(crate) fn reap_if_first_process() -> io::Result<()> {
+pub fn reap_if_first_process() -> io::Result<()> {
     if !getpid().is_init() {
         return Ok(());
     }
@@ -32,7 +31,7 @@ pub(crate) fn reap_if_first_process() -> io::Result<()> {
 }
 
 /// Runs `start_and_wait`, whose child processes must not be taken for orphans.
-pub(crate) fn with_own_children<T>(start_and_wait: impl FnOnce() -> T) -> T {
+pub fn with_own_children<T>(start_and_wait: impl FnOnce() -> T) -> T {
     let _held = CHILDREN.lock().unwrap_or_else(PoisonError::into_inner);
     start_and_wait()
 }

@@ -12,17 +12,17 @@ use super::safe_text::SafeLines;
 const CLEAR: &str = "\x1b[H\x1b[2J\x1b[3J";
 
 /// Prints a line to standard error. If that is closed, the line is lost.
-pub(crate) fn print_error_line(line: impl AsRef<str>) {
+pub fn print_error_line(line: impl AsRef<str>) {
     print(io::stderr().lock(), "", &format!("{}\n", line.as_ref()));
 }
 
 /// Prints text to standard output.
-pub(crate) fn print_text(text: &str) {
+pub fn print_text(text: &str) {
     print(io::stdout().lock(), "", text);
 }
 
 /// Clears the screen, and prints text on it.
-pub(crate) fn print_screen(text: &str) {
+pub fn print_screen(text: &str) {
     print(io::stdout().lock(), CLEAR, text);
 }
 

@@ -4,14 +4,13 @@ use std::fmt::{self, Write};
 use std::io;
 
 use serde::Serialize;
-
-pub(crate) use crate::wire::text::is_harmful;
+use zkd_core::wire::text::is_harmful;
 
 /// How many bytes of the data of a znode are shown in a table.
 const DATA_BYTES_MAX: usize = 80;
 
 /// Shows text on one line, with its control characters and invisible characters escaped, for example as `\n` or `\u{1b}`.
-pub(crate) struct Safe<'a>(pub(crate) &'a str);
+pub struct Safe<'a>(pub &'a str);
 
 impl fmt::Display for Safe<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -20,7 +19,7 @@ impl fmt::Display for Safe<'_> {
 }
 
 /// Like [`Safe`], but keeps line ends and tabs.
-pub(crate) struct SafeLines<'a>(pub(crate) &'a str);
+pub struct SafeLines<'a>(pub &'a str);
 
 impl fmt::Display for SafeLines<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -40,7 +39,7 @@ fn write_escaped(f: &mut fmt::Formatter<'_>, text: &str, is_escaped: impl Fn(cha
 }
 
 /// Writes text as [`SafeLines`]. Each write must end between two characters, as those of `write!` do.
-pub(crate) struct SafeWriter<W>(pub(crate) W);
+pub struct SafeWriter<W>(pub W);
 
 impl<W: io::Write> io::Write for SafeWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -53,7 +52,7 @@ impl<W: io::Write> io::Write for SafeWriter<W> {
 }
 
 /// Shows the beginning of a znode's data in quotes: as text, or in hexadecimal if it is not UTF-8.
-pub(crate) struct ShortData<'a>(pub(crate) &'a [u8]);
+pub struct ShortData<'a>(pub &'a [u8]);
 
 impl fmt::Display for ShortData<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -75,12 +74,12 @@ impl fmt::Display for ShortData<'_> {
 }
 
 /// One line of JSON, in which all harmful characters are escaped.
-pub(crate) fn json_line(value: &impl Serialize) -> serde_json::Result<String> {
+pub fn json_line(value: &impl Serialize) -> serde_json::Result<String> {
     serde_json::to_string(value).map(finish_json)
 }
 
 /// Like [`json_line`], but indented over several lines.
-pub(crate) fn json_document(value: &impl Serialize) -> serde_json::Result<String> {
+pub fn json_document(value: &impl Serialize) -> serde_json::Result<String> {
     serde_json::to_string_pretty(value).map(finish_json)
 }
 

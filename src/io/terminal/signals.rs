@@ -3,16 +3,14 @@
 //! The handlers are installed before anything else. In a container the server has process id 1, and the kernel does not deliver
 //! signals without a handler to that process.
 
-use std::io;
-use std::process;
-use std::thread;
+use std::{io, process, thread};
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
 /// While this exists, a signal terminates the process immediately: a server that is still starting has nothing to finish.
-pub(crate) struct StartupSignals {
+pub struct StartupSignals {
     _dropped_when_serving: oneshot::Sender<()>,
 }
 
@@ -21,7 +19,7 @@ impl StartupSignals {
     ///
     /// # Errors
     /// When the system refuses a handler or a thread.
-    pub(crate) fn listen(hang_up: HangUp, before_exit: impl FnOnce() + Send + 'static) -> io::Result<Self> {
+    pub fn listen(hang_up: HangUp, before_exit: impl FnOnce() + Send + 'static) -> io::Result<Self> {
         let runtime = runtime()?;
         let mut signals = runtime.block_on(async { Signals::listen(hang_up) })?;
         let (sender, serving) = oneshot::channel::<()>();
@@ -43,7 +41,7 @@ impl StartupSignals {
 
 /// What SIGHUP does. The system sends it when the terminal closes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum HangUp {
+pub enum HangUp {
     /// It stops the server.
     Stops,
     /// Nothing: the server is a daemon, or was started with nohup.
@@ -53,7 +51,7 @@ pub(crate) enum HangUp {
 impl HangUp {
     /// Like a JVM, zkd keeps ignoring SIGHUP if it was ignored when the process started. Apache's script starts its daemon with
     /// nohup.
-    pub(crate) fn of(own_session: bool) -> Self {
+    pub fn of(own_session: bool) -> Self {
         let status = crate::platform::read_kernel_file("/proc/self/status").unwrap_or_default();
         if own_session || is_ignored(&status, SignalKind::hangup()) { Self::Ignored } else { Self::Stops }
     }
@@ -67,7 +65,7 @@ fn is_ignored(status: &str, kind: SignalKind) -> bool {
 }
 
 /// The handlers of all signals. They stay installed when this is dropped.
-pub(crate) struct Signals {
+pub struct Signals {
     terminate: Signal,
     interrupt: Signal,
     hang_up: Signal,
@@ -78,7 +76,7 @@ pub(crate) struct Signals {
 impl Signals {
     /// # Errors
     /// When the system refuses a handler.
-    pub(crate) fn listen(on_hang_up: HangUp) -> io::Result<Self> {
+    pub fn listen(on_hang_up: HangUp) -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -89,7 +87,7 @@ impl Signals {
     }
 
     /// Waits for a signal that stops the server.
-    pub(crate) async fn asked_to_stop(&mut self) {
+    pub async fn asked_to_stop(&mut self) {
         loop {
             tokio::select! {
                 _ = self.terminate.recv() => return tracing::info!("asked to stop (SIGTERM)"),
@@ -105,7 +103,7 @@ impl Signals {
 }
 
 /// A runtime on the current thread.
-pub(crate) fn runtime() -> io::Result<Runtime> {
+pub fn runtime() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 

@@ -3,10 +3,11 @@
 use std::fmt::Write;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
+use zkd_core::database::pipeline::{ClientPortKind, ConnectionInfo};
+
 use super::json::{Json, JsonContainer, field};
 use super::sliced::ReportWriter;
 use super::view::ServerView;
-use crate::database::pipeline::{ClientPortKind, ConnectionInfo};
 
 /// Lists only the connections of the port that received the command, as in Apache. The same holds for `crst` and `stat`.
 pub(super) async fn cons(view: &ServerView, port: ClientPortKind, out: &mut ReportWriter) {
@@ -31,7 +32,7 @@ fn long_line(info: &ConnectionInfo) -> String {
     let mut out = short_line(info);
     if let Some(session) = info.session {
         let counts = &info.statistics;
-        let op = counts.last_op.map_or("NA", crate::wire::proto::OpCode::abbreviation);
+        let op = counts.last_op.map_or("NA", zkd_core::wire::proto::OpCode::abbreviation);
         let _ = write!(out, ",sid={session},lop={op},est={},to={}", info.established_at, info.timeout);
         if counts.last_cxid >= 0 {
             let _ = write!(out, ",lcxid={:#x}", counts.last_cxid);

@@ -3,10 +3,9 @@
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-
-use crate::disk::DiskSpace;
-use crate::metrics::Warning;
-use crate::wire::ids::Zxid;
+use zkd_core::metrics::Warning;
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::DiskSpace;
 
 /// How long a report waits for a new listing, counted from the beginning of the measurement that is under way.
 const ANSWER_WAIT: Duration = Duration::from_millis(500);

@@ -78,7 +78,7 @@ fn read_user_name() -> String {
 }
 
 fn memory_kb(name: &str) -> Option<u64> {
-    let text = crate::platform::read_kernel_file("/proc/meminfo").ok()?;
+    let text = zkd_io::platform::read_kernel_file("/proc/meminfo").ok()?;
     let line = text.lines().find(|line| line.starts_with(name))?;
     line.split_whitespace().nth(1)?.parse().ok()
 }

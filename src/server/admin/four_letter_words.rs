@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::BoxFuture;
+use zkd_core::config::FOUR_LETTER_WORDS;
+use zkd_core::database::pipeline::ClientPortKind;
+use zkd_core::replication::peer::Mode;
+use zkd_io::net::{FourLetterWords, WordResponse};
 
 use self::WordHandler::{Sliced, Whole};
 use super::path_reader::PathReader;
 use super::sliced::{ReportForm, ReportWriter, SlicedReport};
 use super::view::ServerView;
 use super::{connections, environment, keeper_words, member_info, monitor, sessions, status, watches};
-use crate::config::FOUR_LETTER_WORDS;
-use crate::database::pipeline::ClientPortKind;
-use crate::net::{FourLetterWords, WordResponse};
-use crate::replication::peer::Mode;
 
 #[derive(Clone, Copy)]
 enum WordHandler {
@@ -64,7 +64,7 @@ const TELNET_CLOSE: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
 
 /// Replaces the characters that a terminal could execute or would not show. Clients can put them into paths that they watch.
 pub(super) fn printable(text: String) -> String {
-    let is_harmful = |c: char| crate::wire::text::is_harmful(c) && !['\n', '\t'].contains(&c);
+    let is_harmful = |c: char| zkd_core::wire::text::is_harmful(c) && !['\n', '\t'].contains(&c);
     if text.contains(is_harmful) { text.replace(is_harmful, "?") } else { text }
 }
 

@@ -2,11 +2,12 @@
 
 use std::fmt::Write;
 
+use zkd_core::metrics::SettingsTrust;
+use zkd_core::operations::health::{MemberState, Trouble};
+use zkd_core::replication::peer::Mode;
+use zkd_io::net::DrainPhase;
+
 use super::view::ServerView;
-use crate::metrics::SettingsTrust;
-use crate::net::DrainPhase;
-use crate::operations::health::{MemberState, Trouble};
-use crate::replication::peer::Mode;
 
 /// This server's state, without its zxid: a probe must not wait for the lock of the database.
 pub(super) fn own_state(view: &ServerView) -> MemberState {

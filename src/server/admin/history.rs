@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use zkd_core::database::watch::WatchTable;
+use zkd_core::metrics::BasicSummary;
+use zkd_core::time::{Millis, Now, WallTime};
 
 use super::view::ServerView;
-use crate::database::watch::WatchTable;
-use crate::metrics::BasicSummary;
-use crate::server::recent_events::recent_events;
-use crate::time::{Millis, Now, WallTime};
+use crate::recent_events::recent_events;
 
 /// The time between two samples. They are taken at its multiples on the wall clock, so that those of all members line up.
 pub(super) const STEP: Duration = Duration::from_secs(10);
@@ -192,8 +192,9 @@ pub(super) fn report(view: &ServerView) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::time::Instant;
+
     use super::*;
-    use crate::time::Instant;
 
     fn sample(step: u64) -> HistorySample {
         let times = |ms| Times { count: step * 500, sum_ms: step * 500 * ms };

@@ -4,10 +4,8 @@ use std::io::{self, Write};
 
 use serde::ser::{Serialize, SerializeMap, SerializeSeq, Serializer};
 use serde_json::ser::{CharEscape, Formatter};
-
-use crate::metrics::format_java_double;
-
-use crate::wire::text::is_harmful;
+use zkd_core::metrics::format_java_double;
+use zkd_core::wire::text::is_harmful;
 
 /// The members of an object, in the order in which they are printed.
 pub(super) type Fields = Vec<(String, Json)>;

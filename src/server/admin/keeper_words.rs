@@ -1,7 +1,8 @@
 //! What ClickHouse's table `system.zookeeper_info` asks of ClickHouse Keeper beyond Apache's four-letter words.
 
+use zkd_core::wire::ids::Zxid;
+
 use super::view::ServerView;
-use crate::wire::ids::Zxid;
 
 /// `lgif`. Zxids stand for Keeper's log indexes, and epochs for its terms. A server applies each commit that it learns of at once,
 /// so the three committed indexes are equal. Uncommitted txns are left out.

@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use zkd_core::database::pipeline::ResponseBytes;
+use zkd_core::metrics::{
+    AdvancedSummary, BasicSummary, Counter, LearnerMetrics, Namespace, Summary, namespace_of, round_to_4_decimals,
+};
+use zkd_core::replication::peer::{LearnerStatus, Mode, PeerCounters, RoleStatus};
+use zkd_core::wire::ids::Sid;
+
 use super::VERSION;
 use super::json::{Fields, Json, field};
 use super::system::{descriptors, descriptors_max};
 use super::view::ServerView;
 use super::zkd_metrics::zkd_gauges;
-use crate::database::pipeline::ResponseBytes;
-use crate::metrics::{
-    AdvancedSummary, BasicSummary, Counter, LearnerMetrics, Namespace, Summary, namespace_of, round_to_4_decimals,
-};
-use crate::replication::peer::{LearnerStatus, Mode, PeerCounters, RoleStatus};
-use crate::wire::ids::Sid;
 
 /// A gauge with its name; `None` if it has no value now.
 pub(super) type Gauge = (&'static str, Option<Json>);
@@ -136,7 +137,7 @@ fn gauges(view: &ServerView, report: &PeerCounters) -> Vec<Gauge> {
     let (znodes, ephemerals, bytes, sessions, watches) = {
         let database = view.database.read();
         let tree = database.tree();
-        let watches = database.with_watches(crate::database::watch::WatchTable::len);
+        let watches = database.with_watches(zkd_core::database::watch::WatchTable::len);
         (tree.len(), tree.num_ephemerals(), tree.approximate_bytes(), database.sessions().len(), watches)
     };
     let rows: [(&'static str, Json); 24] = [

@@ -4,17 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use zkd_client::admin_api::overview::{KnownMember, LastBackup, MemberInfo, MemberPorts, SharingState};
+use zkd_core::config::{HostPort, ServerSpec};
+use zkd_core::metrics::Warning;
+use zkd_core::replication::peer::{Input, RoleStatus};
+use zkd_core::replication::zab::{Ensemble, MemberCard, Membership};
+use zkd_core::time::Now;
+use zkd_core::wire::ids::Sid;
+
 use super::health::own_state;
 use super::members::client_address;
 use super::path_reader::PathReader;
 use super::view::ServerView;
-use crate::client::overview::{KnownMember, LastBackup, MemberInfo, MemberPorts, SharingState};
-use crate::config::{HostPort, ServerSpec};
-use crate::metrics::Warning;
-use crate::replication::peer::{Input, MemberCard, RoleStatus};
-use crate::replication::zab::{Ensemble, Membership};
-use crate::time::Now;
-use crate::wire::ids::Sid;
 
 pub(super) fn info(view: &ServerView, reader: PathReader<'_>) -> String {
     let mut info = member_info(view, reader);

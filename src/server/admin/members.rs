@@ -4,12 +4,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use zkd_core::config::{ServerAddress, ServerRole, ServerSpec};
+use zkd_core::replication::peer::{Mode, RoleStatus};
+use zkd_core::replication::zab::{Ensemble, Membership};
+use zkd_core::wire::ids::Sid;
+
 use super::json::{Fields, Json, field};
 use super::view::ServerView;
-use crate::config::{ServerAddress, ServerRole, ServerSpec};
-use crate::replication::peer::{Mode, RoleStatus};
-use crate::replication::zab::{Ensemble, Membership};
-use crate::wire::ids::Sid;
 
 pub(super) fn leader(view: &ServerView) -> Fields {
     let role_status = Arc::clone(&view.role_status.read());

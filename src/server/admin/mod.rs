@@ -1,7 +1,7 @@
 //! Reports for operators: four-letter words, the admin server, and metrics for Prometheus. Scripts parse their text and JSON,
 //! so they match Apache's to the letter (ops-surface.md 1 to 3). Each value is read in one place, for all forms.
 
-pub(crate) mod actions;
+pub mod actions;
 mod api_error;
 mod connections;
 mod disk_figures;
@@ -46,8 +46,7 @@ pub use member_info::announce;
 pub use peers::Peers;
 pub use sampler::start_history;
 pub(crate) use settings_store::store_kept_settings;
-pub use system::cpu_seconds;
-pub(crate) use system::memory_pages;
+pub use system::{cpu_seconds, memory_pages};
 pub use view::{EventLoopQueries, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK};
 
 /// The newest Apache ZooKeeper 3.9 that the tests compare zkd with, and zkd's own version.

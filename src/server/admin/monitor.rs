@@ -4,11 +4,12 @@ use std::fmt::Write;
 use std::iter;
 use std::sync::atomic::Ordering::Relaxed;
 
+use zkd_core::metrics::{AdvancedSummary, BasicSummary, Counter, Summary, format_java_double, round_to_4_decimals};
+
 use super::json::{Fields, Json, field};
 use super::measurements::{MeasuredValues, SetGauge, learner_summaries, namespace_summaries, quotas_exceeded};
 use super::prometheus;
 use super::view::ServerView;
-use crate::metrics::{AdvancedSummary, BasicSummary, Counter, Summary, format_java_double, round_to_4_decimals};
 
 pub(super) fn mntr(view: &ServerView) -> String {
     let (mut out, has_keeper_format) = (String::new(), view.settings.get().has_keeper_format);

@@ -5,10 +5,11 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
+use zkd_client::{Chroot, Client, ClientError, ConnectString, LocalServer, Options};
+use zkd_core::wire::proto::ErrorCode;
+use zkd_io::net::{Connections, OwnRights};
+
 use super::view::ServerView;
-use crate::client::{Chroot, Client, ClientError, ConnectString, LocalServer, Options};
-use crate::net::{Connections, OwnRights};
-use crate::wire::proto::ErrorCode;
 
 /// The timeout of the session, and of each request.
 const TIMEOUT: Duration = Duration::from_secs(10);

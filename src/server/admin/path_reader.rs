@@ -1,8 +1,8 @@
 //! Which names of znodes a report may show: those that its reader could find by listing children from the root.
 
-use crate::database::auth::{Identity, PathAccess};
-use crate::database::pipeline::Database;
-use crate::wire::proto::Perms;
+use zkd_core::database::auth::{Identity, PathAccess};
+use zkd_core::database::pipeline::Database;
+use zkd_core::wire::proto::Perms;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PathReader<'a> {

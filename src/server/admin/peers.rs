@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use zkd_client::admin_api::http_client::Connector;
+use zkd_client::admin_api::overview::{Overview, collect_around};
+use zkd_core::config::TlsConfig;
+use zkd_io::security::tls::Stream;
 
 use super::member_info::member_info;
 use super::path_reader::PathReader;
 use super::view::ServerView;
-use crate::client::admin::Connector;
-use crate::client::overview::{Overview, collect_around};
-use crate::config::TlsConfig;
-use crate::security::Stream;
 
 /// When a store that could not be used at all is tried again. Once it is in use, the connector follows its changes.
 const STORE_RETRY: Duration = Duration::from_secs(60);

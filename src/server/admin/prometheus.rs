@@ -3,13 +3,14 @@
 
 use std::fmt::Write;
 
+use zkd_core::metrics::{AdvancedSummary, BasicSummary, Counter, Summary, format_java_double};
+
 use super::json::{Fields, Json};
 use super::measurements::{
     Gauge, MeasuredValues, SetGauge, SummarySet, learner_summaries, namespace_summaries, quotas_exceeded,
 };
 use super::system::{cpu_seconds, descriptors, descriptors_max, memory_pages};
 use super::view::ServerView;
-use crate::metrics::{AdvancedSummary, BasicSummary, Counter, Summary, format_java_double};
 
 /// A metric with all its samples.
 struct MetricFamily {

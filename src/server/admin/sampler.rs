@@ -1,13 +1,13 @@
 //! The thread that samples metrics for the history, detects pauses of the process, and ages the quantiles for Prometheus.
 
-use std::io;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use zkd_core::metrics::AdvancedSummary;
+use zkd_core::time::WallTime;
 
 use super::history::{HistorySample, STEP};
 use super::view::ServerView;
-use crate::metrics::AdvancedSummary;
-use crate::time::WallTime;
 
 /// If this thread wakes up at least this late, the whole process or its machine has probably been paused.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use zkd_core::database::tree::EphemeralRank;
+use zkd_core::replication::peer::{ExpirySets, Mode};
+use zkd_core::time::{Instant, Millis, Now};
+use zkd_core::wire::ids::SessionId;
 
 use super::connections::socket_address;
 use super::four_letter_words::printable;
 use super::json::JsonContainer;
 use super::sliced::{ENTRIES_AT_ONCE, ReportWriter, SortedBatches};
 use super::view::ServerView;
-use crate::database::tree::EphemeralRank;
-use crate::replication::peer::{ExpirySets, Mode};
-use crate::time::{Instant, Millis, Now};
-use crate::wire::ids::SessionId;
 
 pub(super) async fn dump(view: &ServerView, out: &mut ReportWriter) {
     let now = view.clock.now();
@@ -153,8 +153,9 @@ fn date_in(zone: TimeZone, now: Now, at: Instant) -> String {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::time::WallTime;
+
     use super::*;
-    use crate::time::WallTime;
 
     #[test]
     fn times_are_in_the_zone_of_the_system() {

@@ -2,17 +2,18 @@
 
 use std::time::{Duration, Instant};
 
+use zkd_client::{Client, ClientError, CreateMode, Op};
+use zkd_core::config::{Config, SharedSettings};
+use zkd_core::database::auth::{ProtectionHistory, ProtectionVersion, SettingsInForce};
+use zkd_core::database::tree::{SettingsZnode, Tree};
+use zkd_core::metrics::SettingsTrust;
+use zkd_core::wire::proto::{AclBytes, ErrorCode};
+use zkd_io::net::OwnRights;
+use zkd_io::platform::fill_random;
+
 use super::api_error::{ApiError, ApiResult};
 use super::own_client::own_client;
 use super::view::ServerView;
-use crate::client::{Client, ClientError, CreateMode, Op};
-use crate::config::{Config, SharedSettings};
-use crate::database::auth::{ProtectionHistory, ProtectionVersion, SettingsInForce};
-use crate::database::tree::{SettingsZnode, Tree};
-use crate::metrics::SettingsTrust;
-use crate::net::OwnRights;
-use crate::platform::fill_random;
-use crate::wire::proto::{AclBytes, ErrorCode};
 
 /// How long a write is retried, and the pause between two attempts.
 const TIMEOUT: Duration = Duration::from_secs(10);

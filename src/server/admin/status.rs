@@ -3,6 +3,14 @@
 use std::fmt::Write;
 use std::sync::atomic::Ordering::Relaxed;
 
+use zkd_core::config::{QuorumConfig, ServerAddress};
+use zkd_core::database::pipeline::{ClientPortKind, ResponseBytes};
+use zkd_core::metrics::{format_java_rounded, round_to_4_decimals};
+use zkd_core::replication::peer::Mode;
+use zkd_core::replication::zab::Ensemble;
+use zkd_core::wire::ids::{Sid, Zxid};
+use zkd_core::wire::txn::TxnDigest;
+
 use super::VERSION;
 use super::connections::{self, short_line};
 use super::disk_figures::Listing;
@@ -10,14 +18,6 @@ use super::json::{Fields, Json, field};
 use super::measurements::proposal_bytes;
 use super::sliced::ReportWriter;
 use super::view::ServerView;
-use crate::config::{QuorumConfig, ServerAddress};
-use crate::database::pipeline::ClientPortKind;
-use crate::database::pipeline::ResponseBytes;
-use crate::metrics::{format_java_rounded, round_to_4_decimals};
-use crate::replication::peer::Mode;
-use crate::replication::zab::Ensemble;
-use crate::wire::ids::{Sid, Zxid};
-use crate::wire::txn::TxnDigest;
 
 pub(super) fn srvr(view: &ServerView) -> String {
     let mut out = format!("Zookeeper version: {VERSION}\n");
@@ -209,7 +209,7 @@ pub(super) fn last_snapshot(view: &ServerView) -> Fields {
 /// `hash`, as JSON: the recent digests of the tree.
 pub(super) fn digests(view: &ServerView) -> Fields {
     let database = view.database.read();
-    let object = |sample: crate::database::pipeline::DigestSample| {
+    let object = |sample: zkd_core::database::pipeline::DigestSample| {
         Json::Object(vec![
             field("zxid", sample.zxid.0),
             field("digest", sample.digest as i64),
@@ -222,6 +222,6 @@ pub(super) fn digests(view: &ServerView) -> Fields {
 pub(super) fn hash(view: &ServerView) -> String {
     let database = view.database.read();
     let line =
-        |sample: crate::database::pipeline::DigestSample| format!("{:x}: {}\n", sample.zxid.0, sample.digest as i64);
+        |sample: zkd_core::database::pipeline::DigestSample| format!("{:x}: {}\n", sample.zxid.0, sample.digest as i64);
     database.digests().samples().map(line).collect()
 }

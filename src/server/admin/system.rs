@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::platform::{DESCRIPTORS_DIR, read_kernel_file};
+use zkd_io::platform::{DESCRIPTORS_DIR, read_kernel_file};
 
 /// The number of open file descriptors.
 pub(super) fn descriptors() -> usize {
@@ -25,7 +25,7 @@ pub fn cpu_seconds() -> Option<f64> {
 }
 
 /// The virtual and the resident size of this process, in pages.
-pub(crate) fn memory_pages() -> Option<(u64, u64)> {
+pub fn memory_pages() -> Option<(u64, u64)> {
     let text = read_kernel_file("/proc/self/statm").ok()?;
     let mut fields = text.split_whitespace();
     Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))

@@ -3,17 +3,17 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use zkd_core::database::auth::AuthConfig;
+use zkd_core::database::pipeline::{ClientConnection, ClientPortKind, Database, ServerStatistics};
+use zkd_core::database::tree::{Tree, TreeOptions};
+use zkd_core::metrics::{AdvancedSummary, Metrics};
+use zkd_core::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus, VoterTooSmall};
+use zkd_core::replication::zab::{Ensemble, Membership};
+use zkd_core::time::{Instant, Millis, Now, SessionTimeout, WallTime};
+use zkd_core::wire::ids::{ConnectionId, SessionId, Sid, Zxid};
+use zkd_io::net::{Clock, Connections, FourLetterWords, Throttles, WordResponse};
 
 use super::*;
-use crate::database::auth::AuthConfig;
-use crate::database::pipeline::{ClientConnection, ClientPortKind, Database, ServerStatistics};
-use crate::database::tree::{Tree, TreeOptions};
-use crate::metrics::{AdvancedSummary, Metrics};
-use crate::net::{Clock, Connections, FourLetterWords, Throttles, WordResponse};
-use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus, VoterTooSmall};
-use crate::replication::zab::{Ensemble, Membership};
-use crate::time::{Instant, Millis, Now, SessionTimeout, WallTime};
-use crate::wire::ids::{ConnectionId, SessionId, Sid, Zxid};
 
 struct StoppedClock;
 
@@ -107,13 +107,13 @@ pub(super) fn view_of(
     };
     let metrics = Arc::<Metrics>::default();
     let lines = format!("dataDir=/nowhere\ntickTime=2000\ninitLimit=10\nsyncLimit=5\n4lw.commands.whitelist={allowed}");
-    let settings = Arc::new(crate::config::Config::parse("zoo.cfg", &lines, &[]).unwrap());
+    let settings = Arc::new(zkd_core::config::Config::parse("zoo.cfg", &lines, &[]).unwrap());
     ServerView {
         info,
-        settings: Arc::new(crate::config::Reloadable::new(settings)),
+        settings: Arc::new(zkd_core::config::Reloadable::new(settings)),
         reloader: Arc::default(),
         client_port: Arc::new(2181.into()),
-        secure_address: Arc::new(crate::config::Reloadable::new(None)),
+        secure_address: Arc::new(zkd_core::config::Reloadable::new(None)),
         role_status: Arc::new(RwLock::new(Arc::new(role_status))),
         database: Arc::new(RwLock::new(database)),
         connections: Arc::new(Connections::default()),

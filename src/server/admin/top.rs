@@ -4,15 +4,16 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, HashMap};
 use std::sync::Arc;
 
+use zkd_core::database::pipeline::{ClientConnection, ConnectionInfo, PathRate, RequestStage, SlowRequest};
+use zkd_core::time::{Instant, Millis, WallTime};
+use zkd_core::wire::ids::SessionId;
+
 use super::connections::socket_address;
 use super::history::busy_percent;
 use super::json::{Fields, Json, field};
 use super::path_reader::PathReader;
 use super::top_cache::{ClientCounts, ClientRates, LargeZnodes};
 use super::view::ServerView;
-use crate::database::pipeline::{ClientConnection, ConnectionInfo, PathRate, RequestStage, SlowRequest};
-use crate::time::{Instant, Millis, WallTime};
-use crate::wire::ids::SessionId;
 
 /// The maximum number of rows in each list.
 const ROWS_MAX: usize = 20;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use zkd_core::time::Instant;
+use zkd_core::wire::ids::ConnectionId;
 
 use super::json::Json;
-use crate::time::Instant;
-use crate::wire::ids::ConnectionId;
 
 /// The results of the previous call of `top`.
 #[derive(Debug, Default)]

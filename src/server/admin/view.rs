@@ -1,10 +1,21 @@
 //! The state of a running server that four-letter words, admin commands and metrics report.
 
-use std::sync::atomic::{AtomicI32, AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicI32, AtomicI64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::RwLock;
+use zkd_client::admin_api::http_client::AdminUrl;
+use zkd_core::config::{Config, HostPort, Reloadable};
+use zkd_core::database::pipeline::{ServerStatistics, SharedDatabase};
+use zkd_core::metrics::Metrics;
+use zkd_core::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus, VoterTooSmall};
+use zkd_core::replication::zab::Ensemble;
+use zkd_core::time::{Instant, Millis};
+use zkd_core::wire::ids::Sid;
+use zkd_io::net::{Clock, Connections, Throttles};
+use zkd_io::security::tls::Tls;
 
 use super::actions::backup::BackupRecord;
 use super::actions::reload::ConfigReloader;
@@ -12,16 +23,6 @@ use super::disk_figures::DiskFigures;
 use super::history::MetricHistory;
 use super::peers::Peers;
 use super::top_cache::TopCache;
-use crate::client::admin::AdminUrl;
-use crate::config::{Config, HostPort, Reloadable};
-use crate::database::pipeline::{ServerStatistics, SharedDatabase};
-use crate::metrics::Metrics;
-use crate::net::{Clock, Connections, Throttles};
-use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus, VoterTooSmall};
-use crate::replication::zab::Ensemble;
-use crate::security::Tls;
-use crate::time::{Instant, Millis};
-use crate::wire::ids::Sid;
 
 /// What does not change while the server runs.
 #[derive(Clone, Debug)]

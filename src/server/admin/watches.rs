@@ -1,11 +1,12 @@
 //! `wchs`, `wchc`, `wchp`: the data watches, by session and by path. As in Apache, child watches are not shown.
 
+use zkd_core::database::watch::{WatchKind, WatchTable, WatcherId};
+use zkd_core::wire::ids::SessionId;
+use zkd_core::wire::text::is_harmful;
+
 use super::json::{Fields, JsonContainer, field};
 use super::sliced::{ENTRIES_AT_ONCE, ReportForm, ReportWriter, SLICE_BYTES, SortedBatches};
 use super::view::ServerView;
-use crate::database::watch::{WatchKind, WatchTable, WatcherId};
-use crate::wire::ids::SessionId;
-use crate::wire::text::is_harmful;
 
 pub(super) fn wchs(view: &ServerView) -> String {
     let summary = with_watches(view, WatchTable::summary);

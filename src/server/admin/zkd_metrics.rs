@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use zkd_core::replication::peer::Mode;
+
 use super::disk_figures::Spaces;
 use super::json::Json;
 use super::view::ServerView;
-use crate::replication::peer::Mode;
-use crate::server::logging::dropped_lines;
+use crate::logging::dropped_lines;
 
 /// Their names, without `zk_`.
 #[cfg(test)]
 pub(super) fn names() -> Vec<&'static str> {
-    let of_protection = crate::metrics::Metrics::default().protection_gauges();
+    let of_protection = zkd_core::metrics::Metrics::default().protection_gauges();
     of_protection.into_iter().map(|(name, _)| name).chain(NAMES).collect()
 }
 

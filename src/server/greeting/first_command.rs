@@ -2,16 +2,15 @@
 //!
 //! It is always `zkd status`, which needs neither a login nor a quorum, and changes nothing.
 
-use std::env;
-use std::fs;
 use std::path::Path;
+use std::{env, fs};
 
-use crate::client::admin::AdminUrl;
-use crate::client::overview::Endpoint;
-use crate::config::{Config, SettingSource, TlsSettings, is_loopback, is_wildcard};
-use crate::server::config_files;
-use crate::terminal::safe_text::is_harmful;
-use crate::terminal::shell_word::quoted;
+use zkd_client::admin_api::http_client::AdminUrl;
+use zkd_client::admin_api::overview::Endpoint;
+use zkd_core::config::{Config, SettingSource, TlsSettings, is_loopback, is_wildcard};
+use zkd_core::wire::text::is_harmful;
+use zkd_io::disk::read_text;
+use zkd_io::terminal::shell_word::quoted;
 
 const PROGRAM: &str = "zkd";
 
@@ -74,7 +73,7 @@ fn file_with_certificates<'a>(config: &'a Config, admin: &AdminUrl) -> Option<&'
     // The command does not get the settings from the server's command line and environment.
     let file = config.file.as_deref()?;
     let SettingSource::Line(name, _) = &quorum.key_store.location.as_ref()?.place else { return None };
-    let alone = Config::parse(name, &config_files::read(file).ok()?, &[]).ok()?;
+    let alone = Config::parse(name, &read_text(file).ok()?, &[]).ok()?;
     let has_same_stores = alone.tls.client == *client && alone.tls.quorum_settings == *quorum;
     if has_same_stores && alone.admin == config.admin && alone.data_dir == config.data_dir {
         printable(file)

@@ -7,16 +7,14 @@ use std::fmt::Write as _;
 use std::path::{self, Path};
 
 use tracing::Level;
+use zkd_client::admin_api::http_client::AdminUrl;
+use zkd_client::admin_api::overview::Endpoint;
+use zkd_core::config::{Config, ConsoleAccess, HostPort, ServerRole, is_wildcard};
+use zkd_io::terminal::safe_text::Safe;
 
 use super::logging;
 use super::node::{Server, ServerSettings};
-use crate::client::admin::AdminUrl;
-use crate::client::overview::Endpoint;
-use crate::config::{Config, ConsoleAccess, HostPort, ServerRole, is_wildcard};
-use crate::terminal::safe_text::Safe;
 
-/// zkd's release, and the commit that it was built from.
-pub(crate) const RELEASE: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("ZKD_BUILT_FROM"), ")");
 /// Every container image of zkd sets this variable.
 const IMAGE_VARIABLE: &str = "ZKD_IMAGE";
 
@@ -33,11 +31,11 @@ impl Row {
 }
 
 /// Greets at the level INFO: with a paragraph on a terminal, and otherwise with ordinary log lines.
-pub(super) fn greet(settings: &ServerSettings, server: &Server) {
+pub(super) fn greet(release: &str, settings: &ServerSettings, server: &Server) {
     if !tracing::enabled!(Level::INFO) {
         return;
     }
-    let headline = format!("zkd {RELEASE} has started as {}.", role(&settings.config));
+    let headline = format!("zkd {release} has started as {}.", role(&settings.config));
     let rows = rows(settings, server);
     if logging::is_text_on_terminal() {
         logging::write_paragraph(&paragraph(&headline, &rows));
@@ -143,7 +141,7 @@ mod tests {
 
     fn config(lines: &str, id: i64) -> Config {
         let mut config = Config::parse("zoo.cfg", &format!("dataDir=/d\nclientPort=1\n{lines}"), &[]).expect("valid");
-        config.my_id = Some(crate::wire::ids::Sid(id));
+        config.my_id = Some(zkd_core::wire::ids::Sid(id));
         config
     }
 

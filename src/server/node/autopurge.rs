@@ -7,17 +7,17 @@ mod space_keeper;
 mod space_plan;
 mod space_warnings;
 
-use std::io;
-use std::thread;
+use std::{io, thread};
+
+use zkd_core::database::storage::Disk;
+use zkd_core::database::storage::retention::Purge;
+use zkd_core::events::Event;
+use zkd_io::disk::FreeingPace;
 
 use self::space_keeper::SpaceKeeper;
 use super::config::settings::ServerSettings;
 use super::event_loop::EventLoopHandle;
 use super::files::snapshot_writer::SnapshotTask;
-use crate::database::storage::Disk;
-use crate::database::storage::retention::Purge;
-use crate::disk::FreeingPace;
-use crate::events::Event;
 
 /// Starts the thread that watches the free space and, if the configuration asks for it, removes old files.
 pub(super) fn start_purging(

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::net::Clock;
-use crate::time::{self, Millis, Now, WallTime};
+use zkd_core::time::{self, Millis, Now, WallTime};
+use zkd_io::net::Clock;
 
 /// The clocks of the system.
 #[derive(Debug)]

@@ -13,10 +13,7 @@
 //! | `integrity` | finding and replacing removed or damaged files |
 //! | `autopurge` | removing old files, and managing free disk space |
 //! | `backup` | the admin server's backup commands |
-//! | `memory` | the memory limit and the allocator |
-//!
-//! Operators' log filters name modules without these folders. So a module in one of them passes its `LOG_TARGET` to each log
-//! macro; `autopurge` has always been a folder, and does not need to.
+//! | `memory` | watching the memory and the quotas |
 
 #![warn(
     clippy::ignored_unit_patterns,
@@ -43,13 +40,11 @@ mod server_view;
 mod service_manager;
 
 pub use clock::SystemClock;
-pub(crate) use config::kerberos_keys::{KerberosKeys, KerberosKeysError, LoadedKeytab};
+pub use config::kerberos_keys::{KerberosKeys, KerberosKeysError, LoadedKeytab};
 pub use config::live_settings::LiveSettings;
 pub use config::settings::{ServerSettings, SettingsError};
 pub use event_loop::EventLoopHandle;
 pub use files::restart_files::{read_committed_zxid, write_committed_zxid};
-pub(crate) use memory::address_space::divide_address_space;
-pub use memory::allocator::Allocator;
 pub use recovery::recovery_advice::recovery_advice;
 pub use server::Server;
 pub use server_error::ServerError;

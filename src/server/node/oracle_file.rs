@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use zkd_core::config::decode;
+use zkd_core::replication::peer::{Input, OracleAnswer};
+use zkd_core::time::Millis;
+use zkd_io::net::Clock;
+
 use super::config::settings::ServerSettings;
 use super::event_loop::EventLoopHandle;
-use crate::config::decode;
-use crate::net::Clock;
-use crate::replication::peer::{Input, OracleAnswer};
-use crate::time::Millis;
 
 const READ_EVERY: Duration = Duration::from_millis(100);
 /// How long a yes is valid, measured from just before the file was read.

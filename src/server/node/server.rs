@@ -8,6 +8,17 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
+use zkd_core::database::pipeline::audit_server;
+use zkd_core::database::storage::Dir;
+use zkd_core::events::Event;
+use zkd_core::metrics::Metrics;
+use zkd_core::replication::peer::{QuorumPeer, RecoveredState};
+use zkd_io::disk::{OpenError, RealDisk};
+use zkd_io::memory::allocator::fit_allocator_to;
+use zkd_io::net::{
+    ClientContext, ClientPort, ClientPortConfig, Clock, ElectionPort, ListenError, check_port_free, listen,
+};
+use zkd_io::workers::FILE_WORK;
 
 use super::autopurge::start_purging;
 use super::backup::backups::ServerBackups;
@@ -27,7 +38,6 @@ use super::files::member_files::MemberFiles;
 use super::integrity::disk_watch::watch_disks;
 use super::integrity::file_watch::FileWatch;
 use super::integrity::scrubber::start_scrubbing;
-use super::memory::allocator::fit_allocator_to;
 use super::memory::memory_watch::watch_memory;
 use super::oracle_file::watch_oracle;
 use super::ports::ensemble_ports::EnsemblePorts;
@@ -35,17 +45,7 @@ use super::ports::http_ports::HttpPorts;
 use super::recovery::server_data::ServerData;
 use super::server_error::ServerError;
 use super::server_view::{client_context, server_view};
-use crate::database::pipeline::audit_server;
-use crate::database::storage::Dir;
-use crate::disk::{OpenError, RealDisk};
-use crate::events::Event;
-use crate::metrics::Metrics;
-use crate::net::{
-    ClientContext, ClientPort, ClientPortConfig, Clock, ElectionPort, ListenError, check_port_free, listen,
-};
-use crate::replication::peer::{QuorumPeer, RecoveredState};
-use crate::server::admin::{BackupService, ConfigReloader, ServerView, announce, start_history, user_name};
-use crate::workers::FILE_WORK;
+use crate::admin::{BackupService, ConfigReloader, ServerView, announce, start_history, user_name};
 
 /// How long connections may take to send their last responses when the server stops.
 const CLOSE_CONNECTIONS_MAX: Duration = Duration::from_millis(500);

@@ -2,12 +2,13 @@
 
 use std::io;
 
-use crate::database::storage::epochs::EpochError;
-use crate::database::storage::recovery::RecoveryError;
-use crate::disk::OpenError;
-use crate::net::ListenError;
-use crate::security::TlsError;
-use crate::server::admin::HttpError;
+use zkd_core::database::storage::epochs::EpochError;
+use zkd_core::database::storage::recovery::RecoveryError;
+use zkd_io::disk::OpenError;
+use zkd_io::net::ListenError;
+use zkd_io::security::tls::TlsError;
+
+use crate::admin::HttpError;
 
 /// Why a server does not start or has stopped.
 #[derive(Debug, thiserror::Error)]

@@ -4,22 +4,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32};
 
 use parking_lot::RwLock;
+use zkd_core::config::Reloadable;
+use zkd_core::database::pipeline::{AdmissionControl, ClientLimits, ServerStatistics};
+use zkd_core::metrics::Metrics;
+use zkd_core::replication::peer::{Mode, RoleStatus};
+use zkd_core::time::Instant;
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::VERSION_DIR;
+use zkd_io::net::{ClientContext, Clock, Connections, Throttles};
+use zkd_io::security::tls::Tls;
 
 use super::config::settings::{ServerSettings, absolute};
 use super::event_loop::EventLoopHandle;
 use super::recovery::server_data::ServerData;
-use crate::config::Reloadable;
-use crate::database::pipeline::{AdmissionControl, ClientLimits, ServerStatistics};
-use crate::disk::VERSION_DIR;
-use crate::metrics::Metrics;
-use crate::net::{ClientContext, Clock, Connections, Throttles};
-use crate::replication::peer::{Mode, RoleStatus};
-use crate::security::Tls;
-use crate::server::admin::{
-    BackupRecord, FourLetterCommands, Peers, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK,
-};
-use crate::time::Instant;
-use crate::wire::ids::Zxid;
+use crate::admin::{BackupRecord, FourLetterCommands, Peers, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK};
 
 /// `conf` reports this port for a server without a client port.
 const NO_PORT: i32 = -1;

@@ -2,17 +2,16 @@
 //!
 //! Each message is a datagram to the socket that the environment variable `NOTIFY_SOCKET` names: sd_notify(3).
 
-use std::env;
 use std::ffi::OsStr;
-use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::thread;
 use std::time::Duration;
+use std::{env, io, thread};
 
-use crate::replication::peer::Mode;
-use crate::server::admin::{ServerView, cpu_seconds};
+use zkd_core::replication::peer::Mode;
+
+use crate::admin::{ServerView, cpu_seconds};
 
 /// How often a server that still loads its database asks systemd for more time.
 const LOADING_INTERVAL: Duration = Duration::from_secs(5);
@@ -118,7 +117,7 @@ impl NotifySocket {
     /// `name` is a path, or `@` and an abstract name.
     fn open(name: &OsStr) -> io::Result<Self> {
         let address = match name.as_bytes() {
-            [b'@', name @ ..] => crate::platform::abstract_address(name)?,
+            [b'@', name @ ..] => zkd_io::platform::abstract_address(name)?,
             _ => SocketAddr::from_pathname(name)?,
         };
         let socket = UnixDatagram::unbound()?;

@@ -3,7 +3,7 @@
 //! shared settings are applied on top of that configuration, whenever either changes.
 
 mod settings_file;
-pub(crate) mod socket;
+pub mod socket;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use std::time::Duration;
 use std::{io, thread};
 
 use parking_lot::{Condvar, Mutex};
+use zkd_client::admin_api::ReloadReport;
+use zkd_core::config::{Config, ConfigChanges, SettingChange};
+use zkd_core::database::auth::SettingsInForce;
+use zkd_core::events::Event;
+use zkd_core::metrics::SettingsHealth;
 
 use super::admin::{ConfigReloader, store_kept_settings};
 use super::logging;
 use super::node::{LiveSettings, ServerSettings};
-use crate::client::api::ReloadReport;
-use crate::config::{Config, ConfigChanges, SettingChange};
-use crate::database::auth::SettingsInForce;
-use crate::events::Event;
-use crate::metrics::SettingsHealth;
 
 /// How long a reload waits for another one to finish.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -30,7 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads the configuration again.
-pub(crate) type ConfigSource = Box<dyn Fn() -> anyhow::Result<Config> + Send + Sync>;
+pub type ConfigSource = Box<dyn Fn() -> anyhow::Result<Config> + Send + Sync>;
 
 pub(super) struct ServerReloader {
     source: Mutex<ConfigSource>,

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use crate::database::auth::SavedSettings;
-use crate::disk::{Directory, write_file};
+use zkd_core::database::auth::SavedSettings;
+use zkd_io::disk::{Directory, write_file};
 
 pub(super) fn read(dir: &Directory) -> Option<SavedSettings> {
     let file = dir.describe(SavedSettings::FILE);

@@ -12,12 +12,12 @@ use anyhow::Context;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::{sleep, timeout};
+use zkd_client::admin_api::ReloadReport;
+use zkd_core::database::pipeline::audit_server;
+use zkd_io::sockets::local_peer::{hides_peer, root_or_own_user};
+use zkd_io::workers::BLOCKING;
 
-use crate::client::api::ReloadReport;
-use crate::database::pipeline::audit_server;
-use crate::server::admin::ServerView;
-use crate::sockets::local_peer::{hides_peer, root_or_own_user};
-use crate::workers::BLOCKING;
+use crate::admin::ServerView;
 
 const RELOAD: u8 = b'r';
 const DRY_RUN: u8 = b'n';
@@ -30,11 +30,11 @@ const ACCEPT_RETRY: Duration = Duration::from_secs(1);
 /// PID namespace.
 fn address(pid: u32) -> io::Result<SocketAddr> {
     let namespace = std::fs::read_link("/proc/self/ns/pid").unwrap_or_default();
-    crate::platform::abstract_address(format!("zkd/reload/{}/{pid}", namespace.display()).as_bytes())
+    zkd_io::platform::abstract_address(format!("zkd/reload/{}/{pid}", namespace.display()).as_bytes())
 }
 
 /// Opens the socket, and serves it in a task of the current runtime.
-pub(in crate::server) fn listen(view: ServerView) {
+pub(crate) fn listen(view: ServerView) {
     let open = || {
         let listener = net::UnixListener::bind_addr(&address(std::process::id())?)?;
         listener.set_nonblocking(true)?;
@@ -86,7 +86,7 @@ async fn answer(mut stream: UnixStream, view: &ServerView) -> io::Result<()> {
 }
 
 /// Asks the server with this process id to reload. The inner error is its refusal.
-pub(crate) async fn ask(pid: u32, dry_run: bool) -> anyhow::Result<Result<ReloadReport, String>> {
+pub async fn ask(pid: u32, dry_run: bool) -> anyhow::Result<Result<ReloadReport, String>> {
     let address = address(pid).context("cannot reach a server by its process id; use --server")?;
     let stream = net::UnixStream::connect_addr(&address).with_context(|| {
         format!(

@@ -1,10 +1,8 @@
-//! Replacements for Apache's programs: zkCli.sh, zkServer.sh, the offline tools and the entry points of container images. Also the
-//! check before a migration, which reads an installation as those scripts do.
+//! Replacements for Apache's programs: zkCli.sh, zkServer.sh, the offline tools and the entry points of container images.
 
 mod commons_cli;
-pub(crate) mod container;
-pub mod migrate;
+pub mod container;
 mod offline_tools;
-pub(crate) mod script;
-pub(crate) mod script_names;
-pub(crate) mod shell;
+pub mod script;
+pub mod script_names;
+pub mod shell;

@@ -35,7 +35,7 @@ pub(crate) fn is_server(name: &OsStr) -> bool {
 }
 
 /// If the binary was called by the name of a script, does what that script does.
-pub(crate) fn run_as_called() -> Option<ExitCode> {
+pub fn run_as_called() -> Option<ExitCode> {
     let called = called()?;
     let (args, raw): (Vec<_>, Vec<_>) = (words().skip(1).collect(), args_os().skip(1).collect());
     Some(match called.rsplit('/').next()? {
@@ -60,7 +60,7 @@ pub(crate) fn run_as_called() -> Option<ExitCode> {
 }
 
 /// The name by which the binary was called, as the caller wrote it.
-pub(crate) fn called() -> Option<String> {
+pub fn called() -> Option<String> {
     words().next()
 }
 

@@ -4,12 +4,13 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use serde::Serialize;
+use zkd_client::admin_api::{AppList, ListApps, ListedApp};
+use zkd_core::config::{exact_size, rounded_size};
+use zkd_io::terminal::print_text;
+use zkd_io::terminal::safe_text::{Safe, json_document};
 
-use crate::client::api::{AppList, ListApps, ListedApp};
-use crate::config::{exact_size, rounded_size};
-use crate::terminal::safe_text::{Safe, json_document};
-use crate::terminal::{align, print_text};
-use crate::tools::remote::Remote;
+use crate::remote::Remote;
+use crate::table::align;
 
 const COLUMNS: [&str; 9] =
     ["NAME", "IDENTITY", "MODE", "SESSIONS", "REQUESTS/S", "VIOLATIONS", "PATH", "ZNODES", "DATA"];

@@ -7,17 +7,17 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
+use zkd_client::admin_api::{AddApp, ListApps, ListMembers, ListedApp, RemoveApp};
+use zkd_core::config::{AppMode, AppRule, ValueContext};
 
 use super::cert::{describe_last_client, new_client};
 use super::deployment::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, connect_as_operator};
-use crate::client::api::{AddApp, ListApps, ListMembers, ListedApp, RemoveApp};
-use crate::config::{AppMode, AppRule, ValueContext};
-use crate::tools::connect_args::ConnectArgs;
-use crate::tools::remote::{any_member, value_context};
-use crate::tools::values;
+use crate::connect_args::ConnectArgs;
+use crate::remote::{any_member, value_context};
+use crate::values;
 
 #[derive(Debug, Args)]
-pub(crate) struct AppArgs {
+pub struct AppArgs {
     /// The directory that `zkd init` has written. Without connection options, the command logs in as its superuser.
     #[arg(long, global = true, value_name = "DIR", default_value = DEFAULT_DIRECTORY)]
     dir: PathBuf,
@@ -109,7 +109,7 @@ struct AppAddArgs {
     connect: ConnectArgs,
 }
 
-pub(crate) fn run(args: &AppArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &AppArgs) -> anyhow::Result<ExitCode> {
     match &args.command {
         AppCommand::Add(new) => add(&args.dir, new),
         AppCommand::List { connect } => list::run(&connect_as_operator(&args.dir, connect)?),

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use super::compare::{HistoryMatch, compare};
 use super::servers::Servers;
-use crate::tools::backup::store::{AgeRecipients, Backup, BackupWriter, Location, Timeline, WriteError};
+use crate::backup::store::{AgeRecipients, Backup, BackupWriter, Location, Timeline, WriteError};
 
 /// How long the other process may take to catch up.
 const WAIT_MAX: Duration = Duration::from_secs(60);

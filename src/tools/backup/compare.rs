@@ -2,14 +2,14 @@
 
 use hyper::StatusCode;
 use jiff::Timestamp;
+use zkd_client::admin_api::http_client::AdminUrl;
+use zkd_core::database::storage::snapshot::RECORD_BYTES_MAX;
+use zkd_core::database::storage::txn_log::{LogReader, LogStep};
+use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::txn::LogEntry;
 
 use super::servers::{AskError, Servers};
-use crate::client::admin::AdminUrl;
-use crate::database::storage::snapshot::RECORD_BYTES_MAX;
-use crate::database::storage::txn_log::{LogReader, LogStep};
-use crate::tools::backup::store::{Backup, Manifest, txn_fingerprint};
-use crate::wire::ids::Zxid;
-use crate::wire::txn::LogEntry;
+use crate::backup::store::{Backup, Manifest, txn_fingerprint};
 
 /// What a server has in place of the end of a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use hyper::StatusCode;
 use jiff::Timestamp;
+use zkd_client::admin_api::http_client::AdminUrl;
+use zkd_core::database::storage::txn_log::{LogError, LogFault};
+use zkd_core::wire::ids::Zxid;
 
 use super::compare::{HistoryMatch, compare, txn_at};
 use super::notifier::BackupNotifier;
 use super::servers::{Download, Servers};
-use crate::client::admin::AdminUrl;
-use crate::database::storage::txn_log::{LogError, LogFault};
-use crate::terminal::progress::{Progress, Unit};
-use crate::tools::backup::store::{Backup, BackupPart, BackupWriter, Relation, SnapshotOrigin, WriteError};
-use crate::wire::ids::Zxid;
+use crate::backup::store::{Backup, BackupPart, BackupWriter, Relation, SnapshotOrigin, WriteError};
+use crate::progress::{Progress, Unit};
 
 /// If all members report for this long that they lack the backup's last txn, the histories have diverged. A member that has just
 /// started may lack it briefly.

@@ -1,10 +1,10 @@
 //! Finds the admin servers from which an ensemble can be backed up.
 
 use futures_util::future::join_all;
+use zkd_client::admin_api::http_client::{AdminUrl, Connector};
+use zkd_client::admin_api::overview::{Absence, Member, NamedServer, Route, Targets, collect};
 
-use crate::client::admin::{AdminUrl, Connector};
-use crate::client::overview::{Absence, Member, NamedServer, Route, Targets, collect};
-use crate::tools::remote::{Remote, admin_of};
+use crate::remote::{Remote, admin_of};
 
 /// The admin servers of the named servers, in their order, then those of the other members. `earlier` is the previous result,
 /// which still applies if no server answers. `targets` remembers the members.

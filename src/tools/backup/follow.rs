@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::copier::{Copied, Copier, Followed};
 use super::housekeeping::{Housekeeper, Housekeeping};
-use crate::tools::backup::store::{Backup, WriteError};
+use crate::backup::store::{Backup, WriteError};
 
 /// The longest that a server waits for the next txn before it answers that there is none, in seconds.
 const WAIT_SECONDS: u64 = 30;

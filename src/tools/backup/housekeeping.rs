@@ -1,15 +1,14 @@
 //! Applies the retention, and removes the parts that merges have replaced.
 
-use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::thread;
+use std::{io, thread};
 
 use anyhow::{Context, ensure};
 use jiff::Timestamp;
+use zkd_io::terminal::interrupt::Interrupt;
 
 use super::retention::RetentionConfig;
-use crate::terminal::interrupt::Interrupt;
-use crate::tools::backup::store::{Backup, Location, REPLACED_FILES_STAY};
+use crate::backup::store::{Backup, Location, REPLACED_FILES_STAY};
 
 /// What may be removed in a location.
 pub(super) struct Housekeeping {

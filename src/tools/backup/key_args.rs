@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 
-use crate::tools::backup::store::{AgeIdentities, AgeKeyError, AgeRecipients, PRIVATE_KEY_PREFIX};
+use crate::backup::store::{AgeIdentities, AgeKeyError, AgeRecipients, PRIVATE_KEY_PREFIX};
 
 /// The environment variable for `--identity`.
 const IDENTITY_VARIABLE: &str = "ZKD_BACKUP_IDENTITY";

@@ -7,12 +7,12 @@ use anyhow::bail;
 use clap::Args;
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
+use zkd_io::terminal::print_text;
+use zkd_io::terminal::safe_text::{Safe, json_document};
 
-use crate::terminal::print_text;
-use crate::terminal::safe_text::{Safe, json_document};
-use crate::tools::backup::store::{Backup, Catalog, Location, Period, Timeline, show_keys};
-use crate::tools::connect_args::wants_json;
-use crate::tools::offline::zoned_time;
+use crate::backup::store::{Backup, Catalog, Location, Period, Timeline, show_keys};
+use crate::connect_args::wants_json;
+use crate::offline::zoned_time;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {

@@ -1,16 +1,14 @@
 //! Keeps track of the members while a continuous backup runs. New members have to be known before the old ones are gone, and the
 //! copy itself may wait for minutes, so a thread of its own asks for them.
 
-use std::io;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use parking_lot::Mutex;
-
-use crate::client::admin::Connector;
-use crate::client::overview::{KnownMember, Member, Overview, Route, Targets, ask, collect};
-use crate::terminal::signals::runtime;
+use zkd_client::admin_api::http_client::Connector;
+use zkd_client::admin_api::overview::{KnownMember, Member, Overview, Route, Targets, ask, collect};
+use zkd_io::terminal::signals::runtime;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The same if the servers list no members: a standalone one, or Apache's, which log a warning whenever they are asked.

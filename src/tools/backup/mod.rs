@@ -1,5 +1,13 @@
 //! `zkd backup`: copies a running ensemble into a directory or a bucket, once or continuously.
 
+#![warn(
+    clippy::ignored_unit_patterns,
+    clippy::items_after_statements,
+    clippy::iter_on_single_items,
+    clippy::match_bool,
+    clippy::needless_for_each
+)]
+
 mod beside;
 mod compare;
 mod copier;
@@ -22,6 +30,12 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use rustix::process::setpriority_process;
+use zkd_client::admin_api::http_client::Credentials;
+use zkd_io::terminal::interrupt::Interrupt;
+use zkd_io::terminal::print_text;
+use zkd_io::terminal::safe_text::json_line;
+use zkd_server::logging;
+use zkd_server::process::keep_files_private;
 
 use self::beside::{WriterTurn, open_or_wait};
 use self::copier::Copier;
@@ -33,15 +47,9 @@ use self::notifier::BackupNotifier;
 use self::retention::RetentionConfig;
 use self::servers::Servers;
 use self::verify::VerifyArgs;
-use crate::client::admin::Credentials;
-use crate::server::logging;
-use crate::server::process::keep_files_private;
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::print_text;
-use crate::terminal::safe_text::json_line;
-use crate::tools::backup::store::{BackupWriter, Location};
-use crate::tools::connect_args::ConnectArgs;
-use crate::tools::values::duration;
+use crate::backup::store::{BackupWriter, Location};
+use crate::connect_args::ConnectArgs;
+use crate::values::duration;
 
 /// A login for backups only. It takes precedence over the variables that all commands read.
 const AUTH_VARIABLE: &str = "ZKD_BACKUP_AUTH";
@@ -66,7 +74,7 @@ const SNAPSHOT_EVERY_DEFAULT: Duration = Duration::from_secs(24 * 3600);
     zkd backup /backups --recipients-file /etc/zookeeper/backup-keys.txt\n  \
     zkd backup s3://backups/zk --server /etc/zookeeper/zoo.cfg --continuous --keep-for 30d"
 )]
-pub(crate) struct BackupArgs {
+pub struct BackupArgs {
     #[command(subcommand)]
     command: Option<BackupCommand>,
     /// The backup location: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
@@ -108,7 +116,7 @@ enum BackupCommand {
     Verify(VerifyArgs),
 }
 
-pub(crate) fn run(args: &BackupArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &BackupArgs) -> anyhow::Result<ExitCode> {
     keep_files_private();
     match &args.command {
         Some(BackupCommand::List(args)) => list::list(args),

@@ -10,12 +10,12 @@ use hyper::StatusCode;
 use jiff::Timestamp;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
+use zkd_client::admin_api::http_client::{AdminError, AdminUrl, Connector};
+use zkd_client::admin_api::{Action, ReportBackup};
+use zkd_core::wire::ids::Zxid;
+use zkd_io::terminal::signals::runtime;
 
-use crate::client::admin::{AdminError, AdminUrl, Connector};
-use crate::client::api::{Action, ReportBackup};
-use crate::terminal::signals::runtime;
-use crate::tools::backup::store::Backup;
-use crate::wire::ids::Zxid;
+use crate::backup::store::Backup;
 
 /// The pause between two reports. The last report of a run does not wait for it.
 const REPORT_EVERY: Duration = Duration::from_secs(10);

@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use jiff::Timestamp;
 
-use crate::tools::backup::store::Backup;
-use crate::tools::values::retention;
+use crate::backup::store::Backup;
+use crate::values::retention;
 
 /// Without either option, all backups are kept. With both, a backup is removed only if neither keeps it.
 #[derive(Clone, Debug, Default, Args)]

@@ -12,15 +12,15 @@ use hyper::header::{CONTENT_RANGE, HeaderMap, HeaderValue, RANGE};
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
+use zkd_client::admin_api::http_client::AdminUrl;
+use zkd_client::admin_api::overview::{KnownMember, MemberInfo, NoResponse};
+use zkd_core::wire::ids::Zxid;
+use zkd_io::terminal::interrupt::{Interrupt, Interrupted};
+use zkd_io::terminal::safe_text::Safe;
 
 use super::discovery::admin_servers;
 use super::member_watch::MemberWatch;
-use crate::client::admin::AdminUrl;
-use crate::client::overview::{KnownMember, MemberInfo, NoResponse};
-use crate::terminal::interrupt::{Interrupt, Interrupted};
-use crate::terminal::safe_text::Safe;
-use crate::tools::remote::Remote;
-use crate::wire::ids::Zxid;
+use crate::remote::Remote;
 
 /// How long a server may take to connect, or to send the next bytes, by default.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,26 +1,25 @@
 //! `zkd backup verify`: proves that the backups can be restored.
 
-use std::io;
 use std::process::ExitCode;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use anyhow::{bail, ensure};
 use clap::Args;
 use indicatif::HumanDuration;
 use jiff::Timestamp;
+use zkd_io::terminal::interrupt::Interrupt;
+use zkd_io::terminal::print_error_line;
 
 use super::key_args::IdentityArgs;
 use super::list::{ListArgs, print};
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::print_error_line;
-use crate::terminal::progress::{Progress, Unit};
-use crate::tools::backup::store::{Backup, Location, Timeline};
-use crate::tools::connect_args::wants_json;
-use crate::tools::load::load_database;
-use crate::tools::offline::{LogPosition, zoned_time};
-use crate::tools::values::duration;
-use crate::tools::watched_disk::watch_disk;
+use crate::backup::store::{Backup, Location, Timeline};
+use crate::connect_args::wants_json;
+use crate::load::load_database;
+use crate::offline::{LogPosition, zoned_time};
+use crate::progress::{Progress, Unit};
+use crate::values::duration;
+use crate::watched_disk::watch_disk;
 
 const OK: &str = "ok";
 /// The state of an encrypted backup whose files are sound, if no key was given.

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, ValueEnum};
+use zkd_client::admin_api::overview::Endpoint;
+use zkd_io::sockets::resolve::locate;
 
 use super::mix::{BenchOp, Mix};
 use super::route::BenchRoute;
 use super::shape::Shape;
 use super::znodes::Znodes;
-use crate::client::overview::Endpoint;
-use crate::sockets::resolve::locate;
-use crate::tools::client_ports::ClientPorts;
-use crate::tools::connect_args::ConnectArgs;
-use crate::tools::remote::Remote;
-use crate::tools::values;
+use crate::client_ports::ClientPorts;
+use crate::connect_args::ConnectArgs;
+use crate::remote::Remote;
+use crate::values;
 
 /// What `zkd bench` does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]

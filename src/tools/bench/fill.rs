@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use anyhow::Context;
 use tokio::task::JoinSet;
+use zkd_client::Connection;
 
 use super::args::BenchArgs;
 use super::load::single_thread;
@@ -13,7 +14,6 @@ use super::report::BenchReport;
 use super::request;
 use super::shape::Shape;
 use super::znodes::{ZnodePlace, Znodes, remove};
-use crate::client::Connection;
 
 /// Creates `--znodes` znodes in the given `--shape`, on all connections at the same time.
 ///

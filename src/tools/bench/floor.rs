@@ -12,20 +12,19 @@ use anyhow::{Context, bail};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::jute::{JuteWrite, buffer, text, ustring};
+use zkd_core::wire::proto::{
+    ConnectRequest, ConnectResponse, ErrorCode, MultiHeader, OpCode, PASSWORD_LENGTH, ReplyHeader, RequestHeader, Stat,
+    end_frame, start_frame, start_reply,
+};
+use zkd_io::security::tls::{Tls, TlsMode};
 
 use super::args::BenchArgs;
 use super::floor_log::FloorLog;
 use super::floor_watch::{Events, FloorWatches};
 use super::load::single_thread;
 use super::znodes::Znodes;
-use crate::security::Tls;
-use crate::security::tls::TlsMode;
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::jute::{JuteWrite, buffer, text, ustring};
-use crate::wire::proto::{
-    ConnectRequest, ConnectResponse, ErrorCode, MultiHeader, OpCode, PASSWORD_LENGTH, ReplyHeader, RequestHeader, Stat,
-    end_frame, start_frame, start_reply,
-};
 
 /// The length of the read buffer at first.
 const INPUT_BYTES: usize = 256 << 10;

@@ -66,7 +66,7 @@ impl FloorLog {
                 let from = state.allocated;
                 state.allocated = state.written + GROWTH_BYTES;
                 // If the file system cannot do that, the file grows with each write.
-                let _ = crate::platform::allocate(&state.file, from, state.allocated - from);
+                let _ = zkd_io::platform::allocate(&state.file, from, state.allocated - from);
             }
             state.file.write_all(&bytes).context("write")?;
             state.file.sync_data().context("flush")?;

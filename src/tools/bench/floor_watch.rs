@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::wire::ids::Zxid;
-use crate::wire::proto::{EventType, put_event};
+use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::proto::{EventType, put_event};
 
 /// Watch events that wait to be sent on one connection.
 #[derive(Default)]

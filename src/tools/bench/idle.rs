@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use tokio::task::JoinSet;
+use zkd_client::{Connection, expect_reply};
+use zkd_core::wire::proto::ReplyHeader;
 
 use super::args::BenchArgs;
 use super::load::single_thread;
 use super::process::{ProcessUsage, own_cpu_time, raise_descriptors};
 use super::report::BenchReport;
 use super::request;
-use crate::client::{Connection, expect_reply};
-use crate::wire::proto::ReplyHeader;
 
 /// Pings in one session timeout, as many as those of the Java client.
 const PINGS_PER_TIMEOUT: u32 = 3;

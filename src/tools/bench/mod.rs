@@ -4,7 +4,7 @@
 //! checks all replies that one read has returned, then sends as many new requests in one write. It checks the order of the xids,
 //! the error code, the length and the data of each get. One wrong reply ends the run.
 //!
-//! It uses [`crate::client::Connection`] directly. It never reconnects or retries, except in modes that measure that.
+//! It uses [`zkd_client::Connection`] directly. It never reconnects or retries, except in modes that measure that.
 
 mod args;
 mod fill;
@@ -31,12 +31,12 @@ mod watch_part;
 mod worker;
 mod znodes;
 
-use self::report::BenchReport;
-use super::client_ports::ClientPorts;
-
 pub use args::{BenchArgs, WatchRole, Workload};
 pub use mix::{BenchOp, Mix};
 pub use shape::Shape;
+
+use self::report::BenchReport;
+use super::client_ports::ClientPorts;
 
 /// Runs one mode and prints its report to standard output.
 ///

@@ -6,8 +6,7 @@ use anyhow::{Context, ensure};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-use crate::platform::read_kernel_file;
+use zkd_io::platform::read_kernel_file;
 
 /// CPU time and memory of one or more processes.
 #[derive(Clone, Copy, Default, Debug)]

@@ -5,6 +5,9 @@ use std::time::Instant;
 
 use anyhow::{Context, ensure};
 use futures_util::future::{try_join, try_join_all};
+use zkd_client::{Connection, expect_reply};
+use zkd_core::wire::jute::int;
+use zkd_core::wire::proto::{OpCode, ReplyHeader};
 
 use super::args::{BenchArgs, Workload};
 use super::idle::{close_all, open_all};
@@ -14,9 +17,6 @@ use super::report::BenchReport;
 use super::request;
 use super::znodes::ZnodePlace::{Directory, DirectoryChild};
 use super::znodes::{Znodes, remove};
-use crate::client::{Connection, expect_reply};
-use crate::wire::jute::int;
-use crate::wire::proto::{OpCode, ReplyHeader};
 
 /// # Errors
 /// When a session is lost, or a response or an event is wrong.

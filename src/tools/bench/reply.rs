@@ -2,12 +2,12 @@
 
 use anyhow::{Context, bail, ensure};
 use nom::Parser as _;
+use zkd_client::expect_reply;
+use zkd_core::wire::jute::{buffer, int, text, ustring, vector};
+use zkd_core::wire::proto::{EventType, MultiHeader, OpCode, ReplyHeader, Stat};
 
 use super::mix::BenchOp;
 use super::znodes::Znodes;
-use crate::client::expect_reply;
-use crate::wire::jute::{buffer, int, text, ustring, vector};
-use crate::wire::proto::{EventType, MultiHeader, OpCode, ReplyHeader, Stat};
 
 /// A request that waits for its reply.
 #[derive(Clone, Copy, Debug)]
@@ -109,9 +109,10 @@ fn check_multi(mut body: &[u8], znodes: &Znodes, length: usize) -> anyhow::Resul
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::wire::ids::Zxid;
+    use zkd_core::wire::proto::{ErrorCode, end_frame, start_reply};
+
     use super::*;
-    use crate::wire::ids::Zxid;
-    use crate::wire::proto::{ErrorCode, end_frame, start_reply};
 
     fn get_reply(xid: i32, error: i32, index: u64, znodes: &Znodes) -> Vec<u8> {
         let mut out = Vec::new();

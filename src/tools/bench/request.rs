@@ -1,9 +1,10 @@
 //! The requests of the load generator, encoded directly into the connection's buffer (client-protocol.md 5.1).
 
+use zkd_client::put_request;
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{MultiHeader, OPEN_ACL, OpCode, ReplyHeader};
+
 use super::znodes::{ZnodePlace, Znodes};
-use crate::client::put_request;
-use crate::wire::jute::JuteWrite;
-use crate::wire::proto::{MultiHeader, OPEN_ACL, OpCode, ReplyHeader};
 
 /// The flags of a create, for persistent and for ephemeral znodes.
 const PERSISTENT: i32 = 0;

@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use anyhow::Context;
 use tokio::net::{TcpSocket, TcpStream};
-
-use crate::client::admin::Credentials;
-use crate::client::{Connection, ConnectionError, Security, expect_reply, new_session, put_request};
-use crate::wire::jute::JuteWrite;
-use crate::wire::proto::OpCode;
+use zkd_client::admin_api::http_client::Credentials;
+use zkd_client::{Connection, ConnectionError, Security, expect_reply, new_session, put_request};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::OpCode;
 
 /// Where a connection goes, and from which address of this machine.
 #[derive(Clone, Debug)]

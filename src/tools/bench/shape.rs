@@ -4,9 +4,9 @@
 use std::ops::Range;
 
 use clap::ValueEnum;
+use zkd_core::wire::jute::JuteWrite;
 
 use super::znodes::{Znodes, put_number};
-use crate::wire::jute::JuteWrite;
 
 /// The shape of a filled tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -114,7 +114,7 @@ fn letters(number: u64, max: u64) -> &'static [u8] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tools::bench::znodes::ZnodePlace;
+    use crate::bench::znodes::ZnodePlace;
 
     #[test]
     fn znodes_are_below_their_parents_and_have_the_documented_mean_lengths() {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
+use zkd_core::wire::proto::OpCode;
 
 use super::args::BenchArgs;
 use super::idle::open_all;
@@ -15,7 +16,6 @@ use super::process::{ProcessUsage, raise_descriptors};
 use super::report::BenchReport;
 use super::request;
 use super::znodes::remove;
-use crate::wire::proto::OpCode;
 
 /// The pause between two uses of a socket.
 const PAUSE: Duration = Duration::from_millis(50);

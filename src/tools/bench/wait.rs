@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
+use zkd_core::wire::proto::OpCode;
 
 use super::args::BenchArgs;
 use super::load::single_thread;
 use super::report::BenchReport;
 use super::request;
 use super::route::{BenchRoute, is_http};
-use crate::wire::proto::OpCode;
 
 /// The pause between two tries.
 const PAUSE: Duration = Duration::from_millis(5);

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use hdrhistogram::Histogram;
 use tokio::task::JoinSet;
+use zkd_client::Connection;
 
 use super::args::BenchArgs;
 use super::idle::{close_all, open_all};
@@ -17,7 +18,6 @@ use super::reply::check_event;
 use super::report::BenchReport;
 use super::request;
 use super::znodes::{Znodes, remove};
-use crate::client::Connection;
 
 /// Registrations in flight on each connection.
 const REGISTER_DEPTH: usize = 64;

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
+use zkd_client::Connection;
+use zkd_core::wire::proto::{OpCode, ReplyHeader};
 
 use super::mix::{BenchOp, Mix};
 use super::reply::PendingRequest;
@@ -17,8 +19,6 @@ use super::request;
 use super::route::BenchRoute;
 use super::tally::Tally;
 use super::znodes::{ZnodePlace, Znodes};
-use crate::client::Connection;
-use crate::wire::proto::{OpCode, ReplyHeader};
 
 /// The phase of a load run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -4,12 +4,12 @@
 
 use anyhow::{Context, bail};
 use bytes::BufMut;
+use zkd_client::Connection;
+use zkd_core::wire::jute::{JuteWrite, ustring, vector};
+use zkd_core::wire::proto::OpCode;
 
 use super::request;
 use super::shape::Shape;
-use crate::client::Connection;
-use crate::wire::jute::{JuteWrite, ustring, vector};
-use crate::wire::proto::OpCode;
 
 /// The most requests in flight while znodes are created and deleted, and about how many bytes of data in them.
 const PREPARE_DEPTH: usize = 256;

@@ -8,18 +8,19 @@ use futures_util::future::join_all;
 use jiff::Timestamp;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use zkd_io::security::tls::{ClientTls, EXPIRY_NOTICE_S, explain_for_user};
+use zkd_io::sockets::resolve::locate;
+use zkd_io::terminal::print_text;
+use zkd_io::terminal::signals::runtime;
 
-use crate::security::{ClientTls, EXPIRY_NOTICE_S, explain_for_user};
-use crate::sockets::resolve::locate;
-use crate::terminal::signals::runtime;
-use crate::terminal::{align, print_text};
-use crate::tools::deployment::authority::{IssuedCertificate, read_certificate};
-use crate::tools::deployment::directory::{CLIENT_CA, DAY_S, SERVER_CA, ca_file, read_inventory};
-use crate::tools::deployment::inventory::{CA_DIRECTORY, ServerRecord};
-use crate::tools::deployment::mismatch::{missing_members, report_missing_members};
-use crate::tools::deployment::names::{address, join};
-use crate::tools::deployment::running::{RunningEnsemble, tls_settings};
-use crate::tools::deployment::steps::{print_note, show_expiry};
+use crate::deployment::authority::{IssuedCertificate, read_certificate};
+use crate::deployment::directory::{CLIENT_CA, DAY_S, SERVER_CA, ca_file, read_inventory};
+use crate::deployment::inventory::{CA_DIRECTORY, ServerRecord};
+use crate::deployment::mismatch::{missing_members, report_missing_members};
+use crate::deployment::names::{address, join};
+use crate::deployment::running::{RunningEnsemble, tls_settings};
+use crate::deployment::steps::{print_note, show_expiry};
+use crate::table::align;
 
 const WARNING_DAYS: i64 = EXPIRY_NOTICE_S / DAY_S;
 /// The exit status if a certificate expires within [`WARNING_DAYS`].

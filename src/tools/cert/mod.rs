@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
+use zkd_io::terminal::print_text;
+use zkd_io::terminal::shell_word::quoted;
 
 use self::revoke::RevokeArgs;
 use super::deployment::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, default_ca_lifetime, lifetime};
@@ -17,12 +19,10 @@ use super::deployment::mismatch::{has_doubtful_id, report_missing_members};
 use super::deployment::names::{self, ServerRequest, join};
 use super::deployment::steps::{OperatorSteps, show_expiry, use_client};
 use super::deployment::templates::{CA_PEM, CLIENT_CAS_PEM, CLIENT_CFG, CLIENT_PEM, SERVER_PEM};
-use crate::terminal::print_text;
-use crate::terminal::shell_word::quoted;
-use crate::tools::values;
+use crate::values;
 
 #[derive(Debug, Args)]
-pub(crate) struct CertArgs {
+pub struct CertArgs {
     /// The directory that `zkd init` has written.
     #[arg(long, global = true, value_name = "DIR", default_value = DEFAULT_DIRECTORY)]
     dir: PathBuf,
@@ -145,7 +145,7 @@ struct LifetimeArgs {
     valid_for: Option<i64>,
 }
 
-pub(crate) fn run(args: &CertArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &CertArgs) -> anyhow::Result<ExitCode> {
     let open = |lifetime: &LifetimeArgs| EnsembleDirectory::open(&args.dir, lifetime.valid_for);
     let report = match &args.command {
         CertCommand::Client(args) => add_client(open(&args.lifetime)?, args)?,

@@ -6,19 +6,19 @@ use std::process::ExitCode;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use jiff::Timestamp;
+use zkd_client::admin_api::overview::Overview;
+use zkd_client::admin_api::parameters::UpTo;
+use zkd_client::admin_api::sessions::{LIMIT_MAX, SessionRow};
+use zkd_client::admin_api::{ListSessions, ListSettings, SetSetting};
+use zkd_core::config::RevokedIdentity;
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::Safe;
 
-use crate::client::api::parameters::UpTo;
-use crate::client::api::sessions::{LIMIT_MAX, SessionRow};
-use crate::client::api::{ListSessions, ListSettings, SetSetting};
-use crate::client::overview::Overview;
-use crate::config::RevokedIdentity;
-use crate::terminal::print_error_line;
-use crate::terminal::safe_text::Safe;
-use crate::tools::connect_args::ConnectArgs;
-use crate::tools::deployment::authority::CLOCK_SKEW_S;
-use crate::tools::deployment::directory::{EnsembleDirectory, connect_as_operator};
-use crate::tools::deployment::templates::CLIENT_CFG;
-use crate::tools::remote::{Remote, any_member};
+use crate::connect_args::ConnectArgs;
+use crate::deployment::authority::CLOCK_SKEW_S;
+use crate::deployment::directory::{EnsembleDirectory, connect_as_operator};
+use crate::deployment::templates::CLIENT_CFG;
+use crate::remote::{Remote, any_member};
 
 /// How many connected clients are named.
 const NAMED_CLIENTS_MAX: usize = 20;

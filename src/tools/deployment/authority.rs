@@ -15,9 +15,8 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use x509_parser::pem::parse_x509_pem;
 use zeroize::Zeroizing;
-
-use crate::security::secret_bytes;
-use crate::server::config_files;
+use zkd_io::disk::read_text;
+use zkd_io::security::secret_bytes;
 
 /// The servers' CA signs the superuser's certificate. Without an alternative name, its common name would count as a host name.
 const SUPER_ALT_NAME: &str = "superuser.invalid";
@@ -146,7 +145,7 @@ pub(crate) struct AuthorityCertificate {
 }
 
 pub(crate) fn read_certificate(file: &Path) -> anyhow::Result<AuthorityCertificate> {
-    let pem = format!("{}\n", config_files::read(file)?.trim());
+    let pem = format!("{}\n", read_text(file)?.trim());
     let invalid = || anyhow!("{} is not a CA's certificate in PEM", file.display());
     let (_, block) = parse_x509_pem(pem.as_bytes()).map_err(|_| invalid())?;
     let parsed = block.parse_x509().map_err(|_| invalid())?;

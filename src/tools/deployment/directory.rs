@@ -10,6 +10,8 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use jiff::Timestamp;
 use zeroize::Zeroizing;
+use zkd_core::config::{Config, NoteLevel};
+use zkd_io::disk::read_text;
 
 use super::authority::{Authority, CertificateHolder};
 use super::inventory::{CA_DIRECTORY, ClientRecord, Inventory};
@@ -21,11 +23,9 @@ use super::templates::{
     CA_PEM, CLIENT_CAS_PEM, CLIENT_CFG, CLIENT_PEM, SERVER_PEM, client_cfg, with_current_servers,
     with_running_ensemble, zoo_cfg,
 };
-use crate::config::{Config, NoteLevel};
-use crate::server::config_files;
-use crate::tools::connect_args::ConnectArgs;
-use crate::tools::remote::Remote;
-use crate::tools::values;
+use crate::connect_args::ConnectArgs;
+use crate::remote::Remote;
+use crate::values;
 
 pub(crate) const DEFAULT_DIRECTORY: &str = "zkd-ensemble";
 const INVENTORY_FILE: &str = "ensemble.toml";
@@ -56,7 +56,7 @@ pub(crate) fn read_inventory(root: &str) -> anyhow::Result<Inventory> {
         "{} does not exist; name the directory that `zkd init` has written with --dir",
         file.display()
     );
-    Inventory::parse(&config_files::read(&file)?).with_context(|| format!("read {}", file.display()))
+    Inventory::parse(&read_text(&file)?).with_context(|| format!("read {}", file.display()))
 }
 
 /// Connects as the options say, or else as a superuser of this directory.
@@ -166,7 +166,7 @@ impl EnsembleDirectory {
             server.joins &= !running.has_server(server);
             let directory = join(&self.root, &server.directory);
             if directory != server.install_dir
-                && let Ok(old) = config_files::read(join(&directory, "zoo.cfg").as_ref())
+                && let Ok(old) = read_text(join(&directory, "zoo.cfg").as_ref())
                 && let Some(new) = with_running_ensemble(&old, &running, server).filter(|new| *new != old)
             {
                 self.files.secret(&server.directory, "zoo.cfg", Zeroizing::new(new));

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use serde::{Deserialize, Serialize};
+use zkd_core::config::{ServerRole, ServerSpec};
+use zkd_io::terminal::shell_word::quoted;
 
 use super::authority::{IssuedCertificate, operator_names};
 use super::names::{self, ServerRequest, THIS_MACHINE, join, machine};
 use super::running::RunningEnsemble;
-use crate::config::{ServerRole, ServerSpec};
-use crate::terminal::shell_word::quoted;
 
 pub(crate) const FORMAT: u32 = 1;
 pub(crate) const SUPER_PATTERN: &str = "X509AuthenticationProvider.superUserPattern";

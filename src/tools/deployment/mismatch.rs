@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use zkd_core::config::{ServerAddress, ServerRole, ServerSpec};
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::SafeLines;
+use zkd_io::terminal::shell_word::quoted;
+
 use super::inventory::{Inventory, ServerRecord};
 use super::names;
 use super::running::RunningEnsemble;
-use crate::config::{ServerAddress, ServerRole, ServerSpec};
-use crate::terminal::print_error_line;
-use crate::terminal::safe_text::SafeLines;
-use crate::terminal::shell_word::quoted;
 
 /// The last known members that the directory does not have under their ID and at their address.
 pub(crate) fn missing_members(inventory: &Inventory) -> Vec<ServerSpec> {

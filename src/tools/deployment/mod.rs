@@ -12,9 +12,9 @@ pub(super) mod steps;
 pub(super) mod templates;
 
 use zeroize::Zeroizing;
+use zkd_io::security::secret_bytes;
 
 pub(super) use self::running::update_directory;
-use crate::security::secret_bytes;
 
 /// The file with the superuser's password, in the format of `--auth-file`.
 pub(super) const SUPER_AUTH: &str = "super.auth";

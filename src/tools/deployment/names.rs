@@ -5,8 +5,7 @@ use std::net::IpAddr;
 use std::path::{self, Component, Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-
-use crate::terminal::safe_text::is_harmful;
+use zkd_core::wire::text::is_harmful;
 
 const HOST_BYTES_MAX: usize = 253;
 const LABEL_BYTES_MAX: usize = 63;

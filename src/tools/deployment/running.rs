@@ -5,6 +5,12 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
+use zkd_client::Security;
+use zkd_client::admin_api::http_client::Connector;
+use zkd_client::admin_api::overview::{Level, Targets};
+use zkd_client::admin_api::{ListMembers, ListSettings, ListedSetting};
+use zkd_core::config::{ServerAddress, ServerSpec, TlsSettings};
+use zkd_io::security::tls::ClientTls;
 
 use super::directory::{EnsembleDirectory, SERVER_CA, ca_file, read_inventory};
 use super::inventory::{Inventory, ServerRecord};
@@ -12,14 +18,8 @@ use super::mismatch::report_missing_members;
 use super::names;
 use super::steps::print_note;
 use super::templates::CLIENT_PEM;
-use crate::client::Security;
-use crate::client::admin::Connector;
-use crate::client::api::{ListMembers, ListSettings, ListedSetting};
-use crate::client::overview::{Level, Targets};
-use crate::config::{ServerAddress, ServerSpec, TlsSettings};
-use crate::security::ClientTls;
-use crate::tools::connect_args::store;
-use crate::tools::remote::Remote;
+use crate::connect_args::store;
+use crate::remote::Remote;
 
 /// What the ensemble reported when it was last asked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ impl RunningEnsemble {
     /// Connects with the directory's own CA and superuser, so no other ensemble can answer.
     pub(crate) fn ask(root: &str, inventory: &Inventory) -> anyhow::Result<Self> {
         let tls = Some(Arc::new(ClientTls::new(&tls_settings(root, inventory))?));
-        let timeout = crate::tools::connect_args::timeout_of_environment()?;
+        let timeout = crate::connect_args::timeout_of_environment()?;
         let connector =
             Connector { client_tls: tls.clone(), admin_tls: tls, requires_tls: true, timeout, ..Connector::default() };
         let mut targets = Targets::default();

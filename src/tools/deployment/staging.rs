@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use zeroize::Zeroizing;
-
-use crate::disk::sync_dir;
+use zkd_io::disk::sync_dir;
 
 /// The temporary directory. If a killed command has left it, the next one removes it.
 pub(crate) const INCOMPLETE: &str = ".incomplete";

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::Safe;
+use zkd_io::terminal::shell_word::quoted;
 
 use super::inventory::{Inventory, SERVICE_INSTALL_DIR, ServerRecord};
 use super::names::{bracketed, join};
 use super::templates::CLIENT_CFG;
-use crate::terminal::print_error_line;
-use crate::terminal::safe_text::Safe;
-use crate::terminal::shell_word::quoted;
 
 /// The service of the Debian package and of conf/zkd.service runs as this user.
 const INSTALL: &str = "sudo install -o zookeeper -g zookeeper";

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::{bail, ensure};
+use zkd_core::config::{Config, Key, ValueContext, escaped_value, key_value};
+use zkd_io::security::secret_bytes;
 
 use super::inventory::{ClientRecord, Inventory, SUPER_PATTERN, ServerRecord};
 use super::names::join;
 use super::running::RunningEnsemble;
-use crate::config::{Config, Key, ValueContext, escaped_value, key_value};
-use crate::security::secret_bytes;
-use crate::tools::values;
+use crate::values;
 
 /// A server's key and certificate. They are in one file, so that a rename replaces both at once.
 pub(crate) const SERVER_PEM: &str = "server.pem";

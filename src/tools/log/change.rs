@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
-use crate::wire::ids::SessionId;
-use crate::wire::path::is_inside;
-use crate::wire::proto::{AclBytes, ErrorCode, OpCode};
-use crate::wire::txn::{CreateKind, CreateTxn, LogEntry, SetAclTxn, SetDataTxn, Txn, TxnHeader};
+use zkd_core::wire::ids::SessionId;
+use zkd_core::wire::path::is_inside;
+use zkd_core::wire::proto::{AclBytes, ErrorCode, OpCode};
+use zkd_core::wire::txn::{CreateKind, CreateTxn, LogEntry, SetAclTxn, SetDataTxn, Txn, TxnHeader};
 
 /// One line of the output.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -139,8 +139,9 @@ fn first_error(parts: &[(OpCode, Txn<'_>)]) -> Option<ErrorCode> {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::wire::ids::Zxid;
+
     use super::*;
-    use crate::wire::ids::Zxid;
 
     fn shown(filter: &Filter, txn: &Txn<'_>) -> Vec<(Option<String>, Option<usize>)> {
         let header = TxnHeader { session: SessionId(7), cxid: 1, zxid: Zxid(9), time_ms: 5, op: OpCode::MULTI };

@@ -6,12 +6,12 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use jiff::Timestamp;
 use serde::Serialize;
+use zkd_core::database::storage::read_until::LogGap;
+use zkd_core::wire::txn::CreateKind;
+use zkd_io::terminal::safe_text::json_line;
 
 use super::change::{LoggedChange, What};
 use super::table::AclText;
-use crate::database::storage::read_until::LogGap;
-use crate::terminal::safe_text::json_line;
-use crate::wire::txn::CreateKind;
 
 #[derive(Default, Serialize)]
 struct JsonLine<'a> {
@@ -113,10 +113,11 @@ impl<'a> JsonLine<'a> {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::wire::ids::{SessionId, Zxid};
+    use zkd_core::wire::proto::OpCode;
+    use zkd_core::wire::txn::TxnHeader;
+
     use super::*;
-    use crate::wire::ids::{SessionId, Zxid};
-    use crate::wire::proto::OpCode;
-    use crate::wire::txn::TxnHeader;
 
     #[test]
     fn an_object_has_only_what_belongs_to_its_change() {

@@ -10,20 +10,20 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
+use zkd_core::database::storage::Disk;
+use zkd_core::database::storage::log_files::follows;
+use zkd_core::database::storage::read_until::{LogGap, each_txn};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::txn::{LogEntry, Txn, TxnHeader};
+use zkd_io::terminal::print_error_line;
 
 use self::change::Filter;
 use self::table::TableWriter;
 use super::source::SourceArgs;
 use super::values::{RangeLimit, TimeOrZxid, path, range_end, range_start, session, show_time};
-use crate::database::storage::Disk;
-use crate::database::storage::log_files::follows;
-use crate::database::storage::read_until::{LogGap, each_txn};
-use crate::terminal::print_error_line;
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::txn::{LogEntry, Txn, TxnHeader};
 
 #[derive(Debug, Args)]
-pub(crate) struct LogArgs {
+pub struct LogArgs {
     #[command(flatten)]
     source: SourceArgs,
     /// Show only changes to this znode and its subtree.
@@ -50,7 +50,7 @@ pub(crate) struct LogArgs {
     json: bool,
 }
 
-pub(crate) fn run(args: &LogArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &LogArgs) -> anyhow::Result<ExitCode> {
     let disk = args.source.open()?;
     let [since, until] = [&args.since, &args.until]
         .map(|limit| limit.clone().map(|limit| limit.resolve(|zxid| is_in_log(&*disk, zxid)).accept()));

@@ -4,15 +4,15 @@ use std::fmt::{self, Display, Formatter, Write};
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use zkd_core::database::storage::read_until::LogGap;
+use zkd_core::wire::proto::AclBytes;
+use zkd_core::wire::txn::CreateKind;
+use zkd_io::terminal::safe_text::{Safe, ShortData};
 
 use super::change::{LoggedChange, MultiPosition, What};
-use crate::database::storage::read_until::LogGap;
-use crate::terminal::display_width;
-use crate::terminal::safe_text::{Safe, ShortData};
-use crate::tools::acl_text::entry_text;
-use crate::tools::values::show_time;
-use crate::wire::proto::AclBytes;
-use crate::wire::txn::CreateKind;
+use crate::acl_text::entry_text;
+use crate::table::display_width;
+use crate::values::show_time;
 
 pub(super) const HEAD: &str = "TIME                     ZXID           SESSION             OPERATION        PATH                            DETAILS\n";
 
@@ -139,10 +139,11 @@ impl Write for CountingWriter<'_, '_> {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::wire::ids::{SessionId, Zxid};
+    use zkd_core::wire::proto::{OPEN_ACL, OpCode};
+    use zkd_core::wire::txn::TxnHeader;
+
     use super::*;
-    use crate::wire::ids::{SessionId, Zxid};
-    use crate::wire::proto::{OPEN_ACL, OpCode};
-    use crate::wire::txn::TxnHeader;
 
     #[test]
     fn a_line_has_what_changed_and_escapes_what_users_wrote() {

@@ -5,10 +5,11 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use zkd_core::config::{AcceptedLogins, Config, OwnLogin, TlsSettings};
+use zkd_io::disk::access_control_list;
+
 use super::accounts::Account;
 use super::units::{ServiceUnit, unit_word};
-use crate::config::{AcceptedLogins, Config, OwnLogin, TlsSettings};
-use crate::disk::access_control_list;
 
 const HOMES: [&str; 3] = ["/home", "/root", "/run/user"];
 pub(super) const READ: u32 = 4;

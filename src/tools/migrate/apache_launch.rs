@@ -5,6 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use md5::{Digest, Md5};
+use zkd_core::config::Config;
+use zkd_io::disk::read_text;
+use zkd_io::java::jvm_options::{JvmOptions, argument_file};
 
 use super::apache_release::ApacheRelease;
 use super::apache_service::{is_own_unit, starts_apache};
@@ -12,9 +15,6 @@ use super::processes::{RunningProcess, file_name, is_same_file};
 use super::shell_files::ShellVariables;
 use super::units::ServiceUnit;
 use crate::apache::script::{FILES, server_options};
-use crate::config::Config;
-use crate::jvm_options::{JvmOptions, argument_file};
-use crate::server::config_files::read;
 
 /// The last parts of the names of main classes that start a server with a configuration file: Apache's two, and Pulsar's two.
 const MAIN_CLASSES: [&str; 4] =
@@ -88,7 +88,7 @@ impl RunningApache {
     pub(super) fn text(&self) -> anyhow::Result<String> {
         let file = self.config_from_here();
         anyhow::ensure!(!file.exists() || file.is_file(), "{} is not a regular file", self.file);
-        read(&file)
+        read_text(&file)
     }
 
     /// The jar with the server's classes.

@@ -1,18 +1,18 @@
 //! Finds Apache's release, and names what changes when zkd replaces it.
 
-use std::fmt;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fmt, fs};
+
+use zkd_client::admin_api::overview::{Endpoint, four_letter_word};
+use zkd_core::config::Config;
+use zkd_core::database::tree::{SettingsZnode, Tree};
+use zkd_core::wire::ids::{Sid, Zxid};
+use zkd_core::wire::proto::Perms;
 
 use super::apache_launch::{ApacheLaunch, Evidence};
 use super::processes::{RunningProcess, is_same_file};
 use super::report::MigrationReport;
-use crate::client::overview::{Endpoint, four_letter_word};
-use crate::config::Config;
-use crate::database::tree::{SettingsZnode, Tree};
-use crate::wire::ids::{Sid, Zxid};
-use crate::wire::proto::Perms;
 
 /// Debian's jar has no version in its name, but a link to it has.
 const DEBIAN_JAR: &str = "/usr/share/java/zookeeper.jar";

@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
+use zkd_core::config::{Config, JavaProperties, SettingEffect, is_unknown_security_key, key_value};
+use zkd_io::disk::read_text;
+use zkd_server::config_files::{load_with, read_logins, server_properties};
 
 use super::apache_launch::{ApacheLaunch, RunningApache};
 use super::apache_release::{self, ApacheRelease, ServerAnswer};
@@ -16,8 +19,6 @@ use super::logins::{check_certificates, check_sasl};
 use super::report::{Detail, KeysByEffect, MigrationReport};
 use super::takeover::{Subject, Takeover};
 use super::{java_only, live_data, ports, rollback, shared_settings};
-use crate::config::{Config, JavaProperties, SettingEffect, is_unknown_security_key, key_value};
-use crate::server::config_files::{load_with, read, read_logins, server_properties};
 
 /// The arguments of `zkd migrate check`.
 #[derive(Debug, Default, Args)]
@@ -198,7 +199,7 @@ impl Takeover<'_> {
     fn check_logins(&self, config: &Config, system: JavaProperties, report: &mut MigrationReport) {
         let properties = config.java_properties(system);
         if self.subject == Subject::Apache
-            && let Some(Ok(jaas)) = config.sasl.file.as_deref().map(read)
+            && let Some(Ok(jaas)) = config.sasl.file.as_deref().map(read_text)
         {
             report.problems.extend(lost_properties(&zeroize::Zeroizing::new(jaas), &self.apache, &properties));
         }
@@ -273,8 +274,9 @@ impl Takeover<'_> {
         let real = fs::canonicalize(&self.file).unwrap_or_default();
         let copies = copies(&real).take_while(|copy| copy.is_file());
         let read_by_apache = copies.filter(|copy| !server.process.started_before_edit_of(copy)).last();
-        let is_only_fixed =
-            read_by_apache.and_then(|copy| read(&copy).ok()).is_some_and(|old| self.keys_that_differ(&old).is_empty());
+        let is_only_fixed = read_by_apache
+            .and_then(|copy| read_text(&copy).ok())
+            .is_some_and(|old| self.keys_that_differ(&old).is_empty());
         if !is_only_fixed {
             let text = "the file has changed since Apache started, and the check cannot see what Apache has read; zkd gets \
                         the new settings, as Apache would after a restart";
@@ -320,7 +322,7 @@ fn load_all_that_is_valid(
         report.problems.extend(report.keys.refused.iter().cloned());
         let mut config = Config::valid_part(&report.config, text, overrides);
         if let Some(dynamic) = config.dynamic_file.clone()
-            && let Ok(text) = read(&dynamic)
+            && let Ok(text) = read_text(&dynamic)
         {
             let _may_be_invalid = config.merge_dynamic(&dynamic.display().to_string(), &text);
         }

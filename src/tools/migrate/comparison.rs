@@ -1,12 +1,13 @@
 //! Compares the settings that Apache has with those that zkd will have.
 
-use super::apache_launch::ApacheLaunch;
-use super::report::MigrationReport;
-use super::zkd_launch::ZkdLaunch;
-use crate::config::{
+use zkd_core::config::{
     ApacheView, AppliedOptions, ConfigError, HIDDEN, JavaProperties, Key, SettingDifference, escaped_value, has_secret,
     is_zookeeper_property, jvm_property,
 };
+
+use super::apache_launch::ApacheLaunch;
+use super::report::MigrationReport;
+use super::zkd_launch::ZkdLaunch;
 
 const KERBEROS_FILE: &str = "java.security.krb5.conf";
 

@@ -4,25 +4,25 @@ use std::path::Path;
 use std::sync::Arc;
 
 use indicatif::HumanBytes;
+use zkd_core::config::{Config, DataLimit, HIDDEN, MatchBy, NoteLevel, ServerRole, SharedSettings};
+use zkd_core::database::auth::{AuthConfig, SavedSettings, SettingsInForce};
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::storage::Dir;
+use zkd_core::database::storage::disk::read_if_exists;
+use zkd_core::database::storage::epochs::{EpochFile, open_epochs, read_epoch};
+use zkd_core::database::storage::log_files::list_logs;
+use zkd_core::database::storage::recovery::{DatabaseOrigin, recover};
+use zkd_core::database::storage::snapshot_files::list_snapshots;
+use zkd_core::database::tree::TreeOptions;
+use zkd_core::metrics::{SettingsTrust, Warning};
+use zkd_core::replication::peer::DatabaseLoader;
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_io::disk::{OpenError, ReadOnlyDisk};
+use zkd_server::node::{ServerSettings, recovery_advice};
 
 use super::apache_release::UnreadableZnodes;
 use super::cron_jobs;
 use super::report::{Data, MigrationReport};
-use crate::config::{Config, DataLimit, HIDDEN, MatchBy, NoteLevel, ServerRole, SharedSettings};
-use crate::database::auth::{AuthConfig, SavedSettings, SettingsInForce};
-use crate::database::pipeline::Database;
-use crate::database::storage::Dir;
-use crate::database::storage::disk::read_if_exists;
-use crate::database::storage::epochs::{EpochFile, open_epochs, read_epoch};
-use crate::database::storage::log_files::list_logs;
-use crate::database::storage::recovery::{DatabaseOrigin, recover};
-use crate::database::storage::snapshot_files::list_snapshots;
-use crate::database::tree::TreeOptions;
-use crate::disk::{OpenError, ReadOnlyDisk};
-use crate::metrics::{SettingsTrust, Warning};
-use crate::replication::peer::DatabaseLoader;
-use crate::server::node::{ServerSettings, recovery_advice};
-use crate::wire::ids::{SessionId, Zxid};
 
 /// What other parts of the check need to know about the tree.
 #[derive(Default)]

@@ -5,13 +5,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use zkd_core::config::{Config, SettingDifference, has_secret, with_settings};
+use zkd_io::disk::{access_control_list, replace_file};
 
 use super::access::{ENTER, READ};
 use super::accounts;
 use super::comparison::line;
 use super::takeover::Takeover;
-use crate::config::{Config, SettingDifference, has_secret, with_settings};
-use crate::disk::{access_control_list, replace_file};
 
 const COPY_ENDING: &str = ".before-zkd";
 

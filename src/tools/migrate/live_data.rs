@@ -9,12 +9,13 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
+use zkd_core::config::Config;
+use zkd_core::database::storage::log_files::LogFile;
+use zkd_core::database::storage::txn_log::HEADER_LENGTH;
+use zkd_core::wire::ids::Zxid;
+
 use super::apache_release::ServerAnswer;
 use super::processes::{OpenFile, RunningProcess, is_same_file};
-use crate::config::Config;
-use crate::database::storage::log_files::LogFile;
-use crate::database::storage::txn_log::HEADER_LENGTH;
-use crate::wire::ids::Zxid;
 
 const EXPORT: &str = "do not stop Apache before you have saved its data with `zkd export HOST:PORT >FILE`";
 const AS_ROOT: &str = "check as root, and outside of any container";

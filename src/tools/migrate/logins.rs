@@ -6,16 +6,17 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use super::report::MigrationReport;
-use crate::config::{
+use zkd_core::config::{
     AcceptedLogins, ClientAuth, ClientConfig, Config, JavaProperties, KerberosClient, KerberosService, OwnLogin,
     ServerAddress, is_wildcard,
 };
-use crate::security::tls::{own_certificate_problems, own_host_problem};
-use crate::security::{Tls, check_kerberos_client};
-use crate::server::config_files::read;
-use crate::server::node::{KerberosKeys, KerberosKeysError, LoadedKeytab};
-use crate::wire::kerberos::{EncryptionType, Principal};
+use zkd_core::wire::kerberos::{EncryptionType, Principal};
+use zkd_io::disk::read_text;
+use zkd_io::security::check_kerberos_client;
+use zkd_io::security::tls::{Tls, own_certificate_problems, own_host_problem};
+use zkd_server::node::{KerberosKeys, KerberosKeysError, LoadedKeytab};
+
+use super::report::MigrationReport;
 
 /// Checks the key stores and trust stores of all ports with TLS, and this server's own certificates.
 pub(super) fn check_certificates(config: &Config, report: &mut MigrationReport) {
@@ -129,7 +130,7 @@ fn note_default_jaas_file(properties: &JavaProperties, report: &mut MigrationRep
 fn check_client_section(config: &Config, file: &Path, properties: &JavaProperties, report: &mut MigrationReport) {
     let mut sasl = ClientConfig::default().sasl;
     sasl.properties = properties.clone();
-    let Ok(text) = read(file).map(zeroize::Zeroizing::new) else { return };
+    let Ok(text) = read_text(file).map(zeroize::Zeroizing::new) else { return };
     let mut found = MigrationReport::default();
     match sasl.login(&file.display().to_string(), &text) {
         Ok(Some(OwnLogin::Kerberos(client))) => match KerberosKeys::new(&config.kerberos) {

@@ -30,17 +30,15 @@ mod zkd_launch;
 use std::fmt::Display;
 use std::process::ExitCode;
 
-use clap::{Args, Subcommand};
-use serde::Serialize;
-
 pub use check::{CheckArgs, check, fix};
+use clap::{Args, Subcommand};
 pub use report::MigrationReport;
-
-use crate::terminal::safe_text::json_document;
-use crate::terminal::{INVOCATION_ERROR, print_text, report_error};
+use serde::Serialize;
+use zkd_io::terminal::safe_text::json_document;
+use zkd_io::terminal::{INVOCATION_ERROR, print_text, report_error};
 
 #[derive(Debug, Args)]
-pub(crate) struct MigrateArgs {
+pub struct MigrateArgs {
     #[command(subcommand)]
     step: MigrateCommand,
 }
@@ -69,7 +67,7 @@ enum MigrateCommand {
     Observe(trial::ObserverArgs),
 }
 
-pub(crate) fn run(args: &MigrateArgs) -> ExitCode {
+pub fn run(args: &MigrateArgs) -> ExitCode {
     let status = match &args.step {
         MigrateCommand::Check { member, fix: is_fixing } => {
             let report = if *is_fixing { fix(member) } else { check(member) };

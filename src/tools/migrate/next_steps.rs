@@ -1,11 +1,12 @@
 //! The commands that come after a check, for this host. docs/migration.md explains them.
 
-use std::env;
-use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::{env, fs};
 
 use indicatif::HumanBytes;
+use zkd_core::config::Config;
+use zkd_io::terminal::shell_word::quoted;
 
 use super::accounts::user_name;
 use super::apache_service::{DEPENDENCIES, files_of_dependants};
@@ -13,8 +14,6 @@ use super::comparison::shown;
 use super::report::MigrationReport;
 use super::switch::Switch;
 use super::takeover::{Subject, Takeover};
-use crate::config::Config;
-use crate::terminal::shell_word::quoted;
 
 /// The data can hold secrets, so the archive goes to a private directory.
 const ARCHIVE_DIR: &str = "/root";

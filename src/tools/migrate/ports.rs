@@ -1,8 +1,9 @@
 //! Compares the admin port that zkd will open with the ports of the running Apache server. Debian's has no admin server.
 
+use zkd_core::config::Config;
+
 use super::processes::RunningProcess;
 use super::report::MigrationReport;
-use crate::config::Config;
 
 pub(super) fn check_admin_port(config: &Config, apache: &RunningProcess, report: &mut MigrationReport) {
     let port = config.admin.port;

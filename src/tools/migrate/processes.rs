@@ -6,8 +6,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use zkd_io::platform::read_kernel_file;
+
 use super::accounts::Account;
-use crate::platform::read_kernel_file;
 
 /// The start time is derived from the uptime, and a script may write a file just before it becomes the JVM.
 const START_TIME_ERROR: Duration = Duration::from_secs(1);

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::Serialize;
-
-use crate::terminal::INVOCATION_ERROR;
-use crate::terminal::safe_text::Safe;
+use zkd_io::terminal::INVOCATION_ERROR;
+use zkd_io::terminal::safe_text::Safe;
 
 /// The result of a check.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]

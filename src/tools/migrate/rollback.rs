@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use zkd_core::config::{Config, SharedSettings};
+
 use super::apache_launch::ApacheLaunch;
 use super::apache_release::ApacheRelease;
 use super::comparison::{SettingsComparison, property_of, shown};
-use crate::config::{Config, SharedSettings};
 
 const FACTORY: &str = "zookeeper.serverCnxnFactory";
 

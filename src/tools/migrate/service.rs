@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use zkd_core::config::Config;
+
 use super::access::UsedPath;
 use super::accounts::{Account, group_id, group_name, user_name};
 use super::apache_service::dependants;
@@ -11,7 +13,6 @@ use super::report::MigrationReport;
 use super::takeover::{Subject, Takeover};
 use super::units::{ServiceUnit, unit_word};
 use super::zkd_launch::started_file;
-use crate::config::Config;
 
 /// The only directive of the drop-in that belongs into the section `[Unit]`.
 const MOUNTS: &str = "RequiresMountsFor";

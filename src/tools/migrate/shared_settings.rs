@@ -1,8 +1,9 @@
 //! Compares Apache's settings with the shared settings that zkd has left in the data before a rollback.
 
+use zkd_core::config::{Config, InApache, Key, SharedSettings};
+
 use super::comparison::shown;
 use super::report::MigrationReport;
-use crate::config::{Config, InApache, Key, SharedSettings};
 
 /// Reports the `shared` settings that would take precedence over `config`, which has Apache's values.
 pub(super) fn report(config: &Config, shared: &SharedSettings, report: &mut MigrationReport) {

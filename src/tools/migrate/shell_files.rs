@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use zkd_io::disk::read_text;
+
 use crate::apache::script::assignments;
-use crate::server::config_files::read;
 
 #[derive(Debug, Default)]
 pub(super) struct ShellVariables {
@@ -21,7 +22,7 @@ impl ShellVariables {
         let mut shell = Self { variables, ..Self::default() };
         for file in files.into_iter().filter(|file| file.is_file()) {
             let name = file.display().to_string();
-            match read(&file) {
+            match read_text(&file) {
                 Ok(text) => shell.assign(&name, &text),
                 Err(error) => shell.unreadable.push(format!("cannot {error:#}")),
             }

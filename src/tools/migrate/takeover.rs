@@ -6,6 +6,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, bail};
+use zkd_core::config::{ApacheView, Config, absolute_path, is_wildcard, parse_size};
+use zkd_core::database::storage::last_logged::read_last_logged;
+use zkd_core::database::storage::log_files::list_logs;
+use zkd_core::database::storage::snapshot_files::list_snapshots;
+use zkd_io::disk::{ReadOnlyDisk, read_text};
+use zkd_io::terminal::shell_word::quoted;
 
 use super::CheckArgs;
 use super::accounts::Account;
@@ -16,13 +22,6 @@ use super::processes::{RunningProcess, is_same_file, lock_holder};
 use super::units::ServiceUnit;
 use super::zkd_launch::{ZkdLaunch, started_file};
 use crate::apache::script::container_settings;
-use crate::config::{ApacheView, Config, absolute_path, is_wildcard, parse_size};
-use crate::database::storage::last_logged::read_last_logged;
-use crate::database::storage::log_files::list_logs;
-use crate::database::storage::snapshot_files::list_snapshots;
-use crate::disk::ReadOnlyDisk;
-use crate::server::config_files::read;
-use crate::terminal::shell_word::quoted;
 
 /// What is checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,7 +58,7 @@ impl<'a> Takeover<'a> {
             None => only_servers_file(&processes)?,
         };
         let name = file.display().to_string();
-        let text = read(&file)?;
+        let text = read_text(&file)?;
         let config = Config::valid_part(&name, &text, &[container_settings(&text), args.overrides.clone()].concat());
         let service = ZkdLaunch::of_service(&file, &text, &units);
         // Relative paths begin in the directory of zkd's process or service.

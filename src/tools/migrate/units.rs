@@ -5,8 +5,9 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use zkd_io::disk::read_text;
+
 use super::processes::Invocation;
-use crate::server::config_files::read;
 
 /// Where units are, below the root. An earlier directory takes precedence.
 const DIRECTORIES: [&str; 9] = [
@@ -136,7 +137,7 @@ fn files_in(directories: impl DoubleEndedIterator<Item = PathBuf>, ending: &str)
 }
 
 pub(super) fn text_of(file: &Path) -> Option<String> {
-    file.is_file().then(|| read(file).ok())?
+    file.is_file().then(|| read_text(file).ok())?
 }
 
 /// A word of a directive, in which systemd replaces nothing.

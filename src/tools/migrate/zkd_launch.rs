@@ -1,18 +1,18 @@
 //! zkd's side of a migration: its running process, or the service that will start it.
 
 use std::collections::BTreeMap;
-use std::env;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use zkd_core::config::{AppliedOptions, key_value};
+use zkd_io::java::jvm_options::JvmOptions;
+use zkd_server::hidden_settings;
+use zkd_server::script_settings::RecordedCall;
 
 use super::processes::{Invocation, RunningProcess, file_name};
 use super::shell_files::ShellVariables;
 use super::units::ServiceUnit;
 use crate::apache::script::{FILES, server_options};
-use crate::config::{AppliedOptions, key_value};
-use crate::jvm_options::JvmOptions;
-use crate::server::hidden_settings;
-use crate::server::script_settings::RecordedCall;
 
 /// The unit of zkd's packages.
 pub(super) const PACKAGE_UNIT: &str = "zkd.service";

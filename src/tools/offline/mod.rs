@@ -1,7 +1,15 @@
 //! Offline access to data directories and backups: finding a point in time in the log, and replacing a server's
 //! directories.
 //!
-//! Everything here reads through [`crate::database::storage::Disk`], so that a data directory and a backup look the same.
+//! Everything here reads through [`zkd_core::database::storage::Disk`], so that a data directory and a backup look the same.
+
+#![warn(
+    clippy::ignored_unit_patterns,
+    clippy::items_after_statements,
+    clippy::iter_on_single_items,
+    clippy::match_bool,
+    clippy::needless_for_each
+)]
 
 mod point_in_time;
 mod replacement;

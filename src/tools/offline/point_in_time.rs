@@ -6,13 +6,12 @@ use std::ops::ControlFlow;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-
-use crate::database::storage::Disk;
-use crate::database::storage::read_until::{LogGap, each_txn};
-use crate::database::storage::txn_log::LogError;
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::path::is_inside;
-use crate::wire::txn::{CreateKind, LogEntry, Txn, TxnHeader};
+use zkd_core::database::storage::Disk;
+use zkd_core::database::storage::read_until::{LogGap, each_txn};
+use zkd_core::database::storage::txn_log::LogError;
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::path::is_inside;
+use zkd_core::wire::txn::{CreateKind, LogEntry, Txn, TxnHeader};
 
 /// The longest pause between two deletions that belong to the same subtree deletion, in ms.
 pub const PAUSE_MAX_MS: i64 = 10_000;
@@ -272,11 +271,12 @@ impl<'a> DeletionSearch<'a> {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::database::storage::txn_log::{put_header, put_record};
+    use zkd_core::database::storage::{Dir, MemoryDisk};
+    use zkd_core::wire::proto::{AclBytes, ErrorCode, OPEN_ACL, OpCode};
+    use zkd_core::wire::txn::{CreateKind, CreateTxn};
+
     use super::*;
-    use crate::database::storage::txn_log::{put_header, put_record};
-    use crate::database::storage::{Dir, MemoryDisk};
-    use crate::wire::proto::{AclBytes, ErrorCode, OPEN_ACL, OpCode};
-    use crate::wire::txn::{CreateKind, CreateTxn};
 
     fn create(path: &str) -> (OpCode, Txn<'_>) {
         let acl: AclBytes<'_> = OPEN_ACL;

@@ -1,11 +1,10 @@
 //! Replaces the database in a server's data directories. Until the new one is complete, the old one stays in place.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use crate::disk::{Directories, OpenError, RealDisk, VERSION_DIR, is_same, sync_dir};
+use zkd_io::disk::{Directories, OpenError, RealDisk, VERSION_DIR, is_same, sync_dir};
 
 /// The new database is written here, inside `dataDir`.
 const STAGING: &str = "version-2.new";
@@ -86,7 +85,7 @@ impl Drop for Replacement {
 
 /// Swaps two directories, atomically if the file system supports it.
 fn exchange(current: &Path, new: &Path) -> io::Result<()> {
-    if crate::platform::exchange(current, new).is_ok() {
+    if zkd_io::platform::exchange(current, new).is_ok() {
         return Ok(());
     }
     let old = new.with_added_extension("swap");
@@ -114,8 +113,9 @@ pub(crate) fn give_to_owner(path: &Path, like: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::database::storage::{Dir, Disk};
+
     use super::*;
-    use crate::database::storage::{Dir, Disk};
 
     fn put(disk: &RealDisk, name: &str) {
         disk.replace(Dir::Snapshots, name, &mut |out| out.write_all(b"x")).expect("writes");

@@ -3,18 +3,17 @@
 use std::ops::ControlFlow;
 
 use anyhow::{Context, bail};
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::storage::Disk;
+use zkd_core::database::storage::read_until::each_txn;
+use zkd_core::wire::ids::{RESTORE_EPOCH_STEP, Zxid};
+use zkd_io::terminal::interrupt::Interrupt;
+use zkd_io::terminal::safe_text::Safe;
 
-use crate::database::pipeline::Database;
-use crate::database::storage::Disk;
-use crate::database::storage::epochs::RESTORE_EPOCH_STEP;
-use crate::database::storage::read_until::each_txn;
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::safe_text::Safe;
-use crate::tools::backup::store::{Backup, BackupDisk, Location, txn_fingerprint};
-use crate::tools::load::load_database;
-use crate::tools::offline::{LogPosition, PointInTime, zoned_time};
-use crate::tools::watched_disk::watch_disk;
-use crate::wire::ids::Zxid;
+use crate::backup::store::{Backup, BackupDisk, Location, txn_fingerprint};
+use crate::load::load_database;
+use crate::offline::{LogPosition, PointInTime, zoned_time};
+use crate::watched_disk::watch_disk;
 
 /// How many znodes of a survivor are looked for in the backup.
 const SAMPLE_ZNODES: usize = 10_000;

@@ -5,27 +5,24 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
+use zkd_core::config::parse_myid;
+use zkd_core::database::auth::{Kinship, SavedSettings};
+use zkd_core::database::storage::epochs::EpochFile;
+use zkd_core::database::storage::snapshot_files::list_snapshots;
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
+use zkd_core::wire::ids::{RESTORE_EPOCH_STEP, Sid, Zxid};
+use zkd_io::disk::{Directories, ReadOnlyDisk, VERSION_DIR, is_out_of_space, read_text, sync_dir};
+use zkd_io::terminal::interrupt::Interrupt;
+use zkd_io::terminal::print_text;
+use zkd_io::terminal::safe_text::Safe;
+use zkd_io::terminal::shell_word::quoted;
+use zkd_server::node::write_committed_zxid;
 
 use super::backup::load_latest;
 use super::{RecoverArgs, Survivor, is_recovered, last_txn_at};
-use crate::config::parse_myid;
-use crate::database::auth::{Kinship, SavedSettings};
-use crate::database::storage::epochs::{EpochFile, RESTORE_EPOCH_STEP};
-use crate::database::storage::snapshot_files::list_snapshots;
-use crate::database::storage::{Dir, Disk};
-use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR, is_out_of_space, sync_dir};
-use crate::replication::zab::{Ensemble, EnsembleRecord};
-use crate::server::config_files::read;
-use crate::server::node::write_committed_zxid;
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::print_text;
-use crate::terminal::safe_text::Safe;
-use crate::terminal::shell_word::quoted;
-use crate::tools::offline::give_to_owner;
-use crate::tools::restore::{
-    Existing, NewestProtections, RestoreTarget, begin_replacement, put_in_place, read_history,
-};
-use crate::wire::ids::{Sid, Zxid};
+use crate::offline::give_to_owner;
+use crate::restore::{Existing, NewestProtections, RestoreTarget, begin_replacement, put_in_place, read_history};
 
 /// What a recovery writes beside the snapshot.
 const SMALL_FILES: [&str; 4] =
@@ -198,7 +195,7 @@ fn unpack(disk: &dyn Disk, interrupt: &Interrupt) -> anyhow::Result<()> {
 
 fn read_id(data_dir: &Path) -> anyhow::Result<Option<Sid>> {
     let file = data_dir.join("myid");
-    let id = file.is_file().then(|| anyhow::Ok(Sid(parse_myid(&read(&file)?)?)));
+    let id = file.is_file().then(|| anyhow::Ok(Sid(parse_myid(&read_text(&file)?)?)));
     id.transpose().with_context(|| format!("read {}", file.display()))
 }
 

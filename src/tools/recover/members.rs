@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, ensure};
-
-use crate::config::{HostPort, ServerSpec};
-use crate::replication::zab::Ensemble;
-use crate::terminal::safe_text::Safe;
-use crate::wire::ids::{Sid, Zxid};
+use zkd_core::config::{HostPort, ServerSpec};
+use zkd_core::replication::zab::Ensemble;
+use zkd_core::wire::ids::{Sid, Zxid};
+use zkd_io::terminal::safe_text::Safe;
 
 /// Parses the values of `--member`.
 pub(super) fn parse_members(entries: &[String]) -> anyhow::Result<Option<Ensemble>> {

@@ -1,5 +1,13 @@
 //! `zkd recover`: disaster recovery from the newest surviving data, after a majority of an ensemble's disks is permanently lost.
 
+#![warn(
+    clippy::ignored_unit_patterns,
+    clippy::items_after_statements,
+    clippy::iter_on_single_items,
+    clippy::match_bool,
+    clippy::needless_for_each
+)]
+
 mod backup;
 mod hand_out;
 mod members;
@@ -10,29 +18,29 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use clap::Args;
+use zkd_core::database::auth::Kinship;
+use zkd_core::database::storage::Disk;
+use zkd_core::database::storage::epochs::{EpochFile, is_epoch_of_restore, read_epoch};
+use zkd_core::database::storage::last_backup::BackupEnd;
+use zkd_core::database::storage::last_logged::read_last_logged;
+use zkd_core::database::storage::log_files::list_logs;
+use zkd_core::database::storage::read_until::each_txn;
+use zkd_core::database::storage::snapshot_files::list_snapshots;
+use zkd_core::operations::new_database::zxid_after_restore;
+use zkd_core::replication::zab::{EnsembleRecord, EpochHistory, EpochStart};
+use zkd_core::wire::ids::{Epoch, Sid, Zxid};
+use zkd_io::disk::{Directories, ReadOnlyDisk};
+use zkd_io::terminal::interrupt::Interrupt;
+use zkd_io::terminal::print_text;
+use zkd_server::node::read_committed_zxid;
+use zkd_server::process::keep_files_private;
 
 use self::backup::{LatestBackup, load_latest};
 use self::members::{describe, parse_members, recovered_members, refuse_secure_port, warn_of_left_out};
 use super::backup::key_args::IdentityArgs;
 use super::backup::store::Location;
 use super::restore::{Existing, NewestProtections, RestoreTarget, TargetArgs, members_in, read_history, write_to_all};
-use crate::database::auth::Kinship;
-use crate::database::storage::Disk;
-use crate::database::storage::epochs::{EpochFile, is_epoch_of_restore, read_epoch};
-use crate::database::storage::last_backup::BackupEnd;
-use crate::database::storage::last_logged::read_last_logged;
-use crate::database::storage::log_files::list_logs;
-use crate::database::storage::read_until::each_txn;
-use crate::database::storage::snapshot_files::list_snapshots;
-use crate::disk::{Directories, ReadOnlyDisk};
-use crate::operations::new_database::zxid_after_restore;
-use crate::replication::zab::{EnsembleRecord, EpochHistory, EpochStart};
-use crate::server::node::read_committed_zxid;
-use crate::server::process::keep_files_private;
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::print_text;
-use crate::tools::offline::zoned_time;
-use crate::wire::ids::{Epoch, Sid, Zxid};
+use crate::offline::zoned_time;
 
 /// Arguments of `zkd recover`.
 #[derive(Debug, Args)]
@@ -46,7 +54,7 @@ use crate::wire::ids::{Epoch, Sid, Zxid};
     ensemble is refused.\n\n\
     Example:\n  \
     zkd recover --config /etc/zookeeper/zoo.cfg --backup s3://backups/zk --dry-run")]
-pub(crate) struct RecoverArgs {
+pub struct RecoverArgs {
     #[command(flatten)]
     survivors: TargetArgs,
     /// Also look at the backups in this location, and use the latest one if it is newer than the survivors.
@@ -172,7 +180,7 @@ fn last_txn_at(zxid: Zxid, epochs: &EpochHistory) -> Zxid {
     epochs.starts().iter().rev().fold(zxid, before)
 }
 
-pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     keep_files_private();
     let interrupt = Interrupt::listen()?;
     if args.send || args.receive.is_some() {

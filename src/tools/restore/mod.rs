@@ -1,5 +1,13 @@
 //! `zkd restore`: point-in-time restore into the data directories of stopped servers.
 
+#![warn(
+    clippy::ignored_unit_patterns,
+    clippy::items_after_statements,
+    clippy::iter_on_single_items,
+    clippy::match_bool,
+    clippy::needless_for_each
+)]
+
 mod protections;
 mod restored_point;
 mod target;
@@ -9,12 +17,24 @@ use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
-
 pub(crate) use protections::NewestProtections;
 pub(crate) use target::{
     Existing, RestoreTarget, TargetArgs, begin_replacement, members_in, put_in_place, read_history, refuse_existing,
     write_to_all,
 };
+use zkd_core::database::auth::Kinship;
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::storage::read_until::ReadDatabase;
+use zkd_core::database::storage::recovery::RecoveryError;
+use zkd_core::database::storage::txn_log::{LogError, LogFault};
+use zkd_core::operations::new_database::zxid_after_restore;
+use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::VERSION_DIR;
+use zkd_io::terminal::interrupt::Interrupt;
+use zkd_io::terminal::safe_text::Safe;
+use zkd_io::terminal::{print_error_line, print_text};
+use zkd_server::process::keep_files_private;
 
 use self::restored_point::RestoredPoint;
 use super::load::load_database;
@@ -22,20 +42,7 @@ use super::point_in_time_args::PointInTimeArgs;
 use super::source::SourceArgs;
 use super::source::absent_log::AbsentLog;
 use super::watched_disk::watch_disk;
-use crate::database::auth::Kinship;
-use crate::database::pipeline::Database;
-use crate::database::storage::read_until::ReadDatabase;
-use crate::database::storage::recovery::RecoveryError;
-use crate::database::storage::txn_log::{LogError, LogFault};
-use crate::disk::VERSION_DIR;
-use crate::operations::new_database::zxid_after_restore;
-use crate::replication::zab::{Ensemble, EnsembleRecord};
-use crate::server::process::keep_files_private;
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::safe_text::Safe;
-use crate::terminal::{print_error_line, print_text};
-use crate::tools::offline::{LogPosition, PointInTime, PointInTimeError, find_position, zoned_time};
-use crate::wire::ids::Zxid;
+use crate::offline::{LogPosition, PointInTime, PointInTimeError, find_position, zoned_time};
 
 /// Arguments of `zkd restore`.
 #[derive(Debug, Args)]
@@ -45,7 +52,7 @@ use crate::wire::ids::Zxid;
     Without --time, --zxid, --before or --before-delete, the latest state in SOURCE is restored. A point that may lie in a \
     gap between backups or after their end is refused; zkd backup list shows what is available. SOURCE can also be the folder of a \
     single backup.")]
-pub(crate) struct RestoreArgs {
+pub struct RestoreArgs {
     #[command(flatten)]
     source: SourceArgs,
     #[command(flatten)]
@@ -63,7 +70,7 @@ pub(crate) struct RestoreArgs {
     dry_run: bool,
 }
 
-pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     keep_files_private();
     let interrupt = Interrupt::listen()?;
     let targets = args.target.targets()?.into_iter();

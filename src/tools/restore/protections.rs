@@ -5,20 +5,21 @@
 
 use std::collections::BTreeMap;
 
+use zkd_core::config::{SharedSettings, without_secrets};
+use zkd_core::database::auth::{FoundSettings, Kinship, ProtectionChoice, SavedSettings};
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::storage::disk::read_if_exists;
+use zkd_core::database::storage::last_logged::read_last_logged;
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_io::disk::{Directories, ReadOnlyDisk};
+use zkd_io::terminal::interrupt::Interrupt;
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::Safe;
+
 use super::RestoreTarget;
-use crate::config::{SharedSettings, without_secrets};
-use crate::database::auth::{FoundSettings, Kinship, ProtectionChoice, SavedSettings};
-use crate::database::pipeline::Database;
-use crate::database::storage::disk::read_if_exists;
-use crate::database::storage::last_logged::read_last_logged;
-use crate::database::storage::{Dir, Disk};
-use crate::disk::{Directories, ReadOnlyDisk};
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::print_error_line;
-use crate::terminal::safe_text::Safe;
-use crate::tools::load::load_database;
-use crate::tools::offline::LogPosition;
-use crate::tools::watched_disk::watch_disk;
+use crate::load::load_database;
+use crate::offline::LogPosition;
+use crate::watched_disk::watch_disk;
 
 /// The shared settings that were found, and the quotas of the last database that was read.
 #[derive(Default)]

@@ -4,15 +4,15 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use jiff::Timestamp;
+use zkd_core::database::storage::Disk;
+use zkd_core::database::storage::read_until::each_txn;
+use zkd_core::wire::ids::Zxid;
+use zkd_io::terminal::safe_text::Safe;
+use zkd_io::terminal::shell_word::quoted;
 
 use super::RestoreArgs;
-use crate::database::storage::Disk;
-use crate::database::storage::read_until::each_txn;
-use crate::terminal::safe_text::Safe;
-use crate::terminal::shell_word::quoted;
-use crate::tools::backup::store::Backup;
-use crate::tools::offline::{PointInTime, zoned_time};
-use crate::wire::ids::Zxid;
+use crate::backup::store::Backup;
+use crate::offline::{PointInTime, zoned_time};
 
 /// The end of the database that a restore has read.
 pub(super) struct RestoredPoint {

@@ -6,27 +6,27 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::Args;
 use jiff::Zoned;
+use zkd_core::database::auth::SavedSettings;
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::storage::epochs::{EpochFile, is_epoch_of_restore, read_epoch};
+use zkd_core::database::storage::last_backup::{BackupEnd, LAST_BACKUP_FILE};
+use zkd_core::database::storage::last_logged::read_last_logged;
+use zkd_core::database::storage::log_files::list_logs;
+use zkd_core::database::storage::snapshot_files::list_snapshots;
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::operations::new_database::write_new_database;
+use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
+use zkd_core::time::WallTime;
+use zkd_core::wire::ids::{Epoch, RESTORE_EPOCH_STEP, Zxid};
+use zkd_core::wire::path::CONFIG;
+use zkd_io::disk::{Directories, ReadOnlyDisk, VERSION_DIR};
+use zkd_io::terminal::interrupt::Interrupt;
+use zkd_io::terminal::print_error_line;
+use zkd_server::config_files::load_for_new_disk;
+use zkd_server::node::{ServerSettings, write_committed_zxid};
 
-use crate::database::auth::SavedSettings;
-use crate::database::pipeline::Database;
-use crate::database::storage::epochs::{EpochFile, RESTORE_EPOCH_STEP, is_epoch_of_restore, read_epoch};
-use crate::database::storage::last_backup::{BackupEnd, LAST_BACKUP_FILE};
-use crate::database::storage::last_logged::read_last_logged;
-use crate::database::storage::log_files::list_logs;
-use crate::database::storage::snapshot_files::list_snapshots;
-use crate::database::storage::{Dir, Disk};
-use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR};
-use crate::operations::new_database::write_new_database;
-use crate::replication::zab::{Ensemble, EnsembleRecord};
-use crate::server::config_files::load_for_new_disk;
-use crate::server::node::{ServerSettings, write_committed_zxid};
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::print_error_line;
-use crate::terminal::progress::{Progress, Unit};
-use crate::time::WallTime;
-use crate::tools::offline::Replacement;
-use crate::wire::ids::{Epoch, Zxid};
-use crate::wire::path::CONFIG;
+use crate::offline::Replacement;
+use crate::progress::{Progress, Unit};
 
 /// The servers that get the database.
 #[derive(Debug, Args)]

@@ -3,14 +3,14 @@
 use anyhow::bail;
 use futures_util::future::join_all;
 use hyper::StatusCode;
+use zkd_client::admin_api::http_client::AdminError;
+use zkd_client::admin_api::overview::{Member, Overview};
+use zkd_client::admin_api::parameters::UpTo;
+use zkd_client::admin_api::sessions::{SessionDetails, ShownSession};
+use zkd_client::admin_api::{Action, ShowSession};
+use zkd_core::wire::ids::SessionId;
 
-use crate::client::admin::AdminError;
-use crate::client::api::parameters::UpTo;
-use crate::client::api::sessions::{SessionDetails, ShownSession};
-use crate::client::api::{Action, ShowSession};
-use crate::client::overview::{Member, Overview};
-use crate::tools::remote::Remote;
-use crate::wire::ids::SessionId;
+use crate::remote::Remote;
 
 /// What the members have responded. One that has not found what was asked for is in neither list.
 pub(super) struct MemberResponses<'o, T> {

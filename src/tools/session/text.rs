@@ -4,12 +4,13 @@
 use std::collections::HashMap;
 use std::fmt::Write;
 
-use crate::client::api::sessions::{
+use zkd_client::admin_api::sessions::{
     LockContender, LockQueue, SessionDetails, SessionIdText, SessionList, SessionRow, counted,
 };
-use crate::terminal::align;
-use crate::terminal::safe_text::Safe;
-use crate::tools::values::show_time;
+use zkd_io::terminal::safe_text::Safe;
+
+use crate::table::align;
+use crate::values::show_time;
 
 const NONE: &str = "-";
 

@@ -11,28 +11,29 @@ use anyhow::{Context, bail};
 use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
+use zkd_core::database::auth::AuthConfig;
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::storage::Disk;
+use zkd_core::database::storage::misnamed_files::{describe, misnamed_files};
+use zkd_core::database::storage::read_until::each_txn;
+use zkd_core::database::tree::{TreeOptions, TtlEncoding};
+use zkd_core::replication::peer::DatabaseLoader;
+use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::txn::TxnHeader;
+use zkd_io::disk::load_database_until;
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::{Safe, json_line};
 
 use self::usage::{RankedZnode, Subtree, SubtreeUsage, usage};
 use super::load::refuse_missing;
 use super::point_in_time_args::PointInTimeArgs;
 use super::source::SourceArgs;
 use super::values::{path, show_time};
-use crate::database::auth::AuthConfig;
-use crate::database::pipeline::Database;
-use crate::database::storage::Disk;
-use crate::database::storage::misnamed_files::{describe, misnamed_files};
-use crate::database::storage::read_until::each_txn;
-use crate::database::tree::{TreeOptions, TtlEncoding};
-use crate::disk::load_database_until;
-use crate::replication::peer::DatabaseLoader;
-use crate::terminal::safe_text::{Safe, json_line};
-use crate::terminal::{align, print_error_line};
-use crate::tools::offline::find_position;
-use crate::wire::ids::Zxid;
-use crate::wire::txn::TxnHeader;
+use crate::offline::find_position;
+use crate::table::align;
 
 #[derive(Debug, Args)]
-pub(crate) struct SnapshotArgs {
+pub struct SnapshotArgs {
     #[command(flatten)]
     source: SourceArgs,
     #[command(flatten)]
@@ -68,7 +69,7 @@ struct SnapshotReport<'a> {
     ignored_files: Vec<String>,
 }
 
-pub(crate) fn run(args: &SnapshotArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &SnapshotArgs) -> anyhow::Result<ExitCode> {
     let point = args.point.point();
     let disk = args.source.open_at(&point)?;
     let source = &args.source.source;

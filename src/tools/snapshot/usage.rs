@@ -4,8 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use serde::Serialize;
-
-use crate::database::tree::{Tree, ZnodeOwner};
+use zkd_core::database::tree::{Tree, ZnodeOwner};
 
 /// A znode with everything below it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -116,9 +115,10 @@ impl<T: Ord> Largest<T> {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::database::tree::{StoredStat, TreeBuilder, TreeOptions};
+    use zkd_core::wire::proto::OPEN_ACL;
+
     use super::*;
-    use crate::database::tree::{StoredStat, TreeBuilder, TreeOptions};
-    use crate::wire::proto::OPEN_ACL;
 
     fn tree() -> Tree {
         let mut builder = TreeBuilder::new(TreeOptions::default());

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use crate::database::storage::last_logged::{LastLogged, read_last_logged};
-use crate::database::storage::log_files::list_logs;
-use crate::database::storage::snapshot_files::list_snapshots;
-use crate::disk::{ReadOnlyDisk, VERSION_DIR};
-use crate::terminal::safe_text::Safe;
+use zkd_core::database::storage::last_logged::{LastLogged, read_last_logged};
+use zkd_core::database::storage::log_files::list_logs;
+use zkd_core::database::storage::snapshot_files::list_snapshots;
+use zkd_io::disk::{ReadOnlyDisk, VERSION_DIR};
+use zkd_io::terminal::safe_text::Safe;
 
 /// What is missing without the log.
 pub(crate) enum AbsentLog {

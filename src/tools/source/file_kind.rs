@@ -1,13 +1,12 @@
 //! Recognizes files by their first bytes, so that a command can say what it was given instead of what it expected.
 
-use crate::config::decode;
-use crate::database::storage::compression::Compression;
+use zkd_core::config::{Compression, decode};
 
 /// How many bytes of a file are needed.
-pub(in crate::tools) const HEAD_BYTES: u64 = 512;
+pub(crate) const HEAD_BYTES: u64 = 512;
 
 /// Describes a file that is not text, and says what to do with it. Completes the sentence "It is …".
-pub(in crate::tools) fn binary_kind(head: &[u8]) -> Option<&'static str> {
+pub(crate) fn binary_kind(head: &[u8]) -> Option<&'static str> {
     let starts = |magics: &[&[u8]]| magics.iter().any(|magic| head.starts_with(magic));
     if starts(&[b"ZKLG", Compression::Plain.magic(), Compression::Snappy.magic()]) {
         Some(

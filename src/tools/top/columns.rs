@@ -1,10 +1,10 @@
 //! Fits a table into the width of a terminal: shortens long texts, and leaves out the least important columns.
 
 use serde_json::Value;
+use zkd_io::terminal::safe_text::Safe;
 
 use super::lists::TopRow;
-use crate::terminal::safe_text::Safe;
-use crate::terminal::{COLUMN_GAP, align, display_width};
+use crate::table::{COLUMN_GAP, align, display_width};
 
 /// Columns are left out before a text gets narrower than this.
 const TEXT_WIDTH: usize = 16;

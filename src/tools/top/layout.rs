@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use zkd_io::terminal::safe_text::Safe;
+
 use super::columns::{Column, Room, clip, table};
 use super::lists::{LISTS, ListSpec, MEMBER, TopRow};
-use crate::terminal::safe_text::Safe;
 
 const MEMBER_COLUMNS: [Column; 7] = [
     Column::new("id", "MEMBER", Room::Whole),
@@ -151,7 +152,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::terminal::display_width;
+    use crate::table::display_width;
 
     fn rows(count: usize, row: &Value) -> Vec<TopRow> {
         vec![row.as_object().expect("an object").clone(); count]

@@ -1,7 +1,8 @@
 //! The lists of `zkd top` and their columns.
 
+pub(super) use zkd_client::admin_api::top::TopRow;
+
 use super::columns::{Column, Room};
-pub(super) use crate::client::api::top::TopRow;
 
 /// One list in the admin server's response to `top`.
 pub(super) struct ListSpec {

@@ -7,13 +7,13 @@ use std::time::Duration;
 use futures_util::future::{FutureExt, LocalBoxFuture};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{MissedTickBehavior, interval, sleep};
+use zkd_client::admin_api::http_client::Connector;
+use zkd_client::admin_api::overview::{Overview, Targets, collect};
+use zkd_io::terminal::interrupt::INTERRUPTED;
 
 use super::lists::LISTS;
 use super::sample::{TopResponse, TopSample};
 use super::screen::{Screen, ScreenEvent};
-use crate::client::admin::Connector;
-use crate::client::overview::{Overview, Targets, collect};
-use crate::terminal::interrupt::INTERRUPTED;
 
 /// The pause between two requests to a member.
 const REFRESH: Duration = Duration::from_secs(2);

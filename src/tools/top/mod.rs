@@ -14,14 +14,14 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
+use zkd_client::admin_api::overview::Member;
+use zkd_io::terminal::print_text;
+use zkd_io::terminal::safe_text::json_document;
+use zkd_io::terminal::signals::runtime;
 
 use self::sample::{TopResponse, TopSample};
 use super::connect_args::ConnectArgs;
 use super::remote::Remote;
-use crate::client::overview::Member;
-use crate::terminal::print_text;
-use crate::terminal::safe_text::json_document;
-use crate::terminal::signals::runtime;
 
 /// The time over which rates are measured, if a server has no recent measurement.
 const MEASURE: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ const MEASURE: Duration = Duration::from_secs(1);
     Examples:\n  \
     zkd top --server zk1:2181\n  \
     zkd top --server zk1:2281 --cacert ca.pem --cert me.pem --member 3 --once")]
-pub(crate) struct TopArgs {
+pub struct TopArgs {
     /// Show only the member with this id.
     #[arg(long, value_name = "ID")]
     member: Option<i64>,
@@ -49,7 +49,7 @@ pub(crate) struct TopArgs {
     connect: ConnectArgs,
 }
 
-pub(crate) fn run(args: &TopArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &TopArgs) -> anyhow::Result<ExitCode> {
     let remote = args.connect.open_for_admin_port()?;
     let mut sample = TopSample::new(args.member);
     let has_screen = stdout().is_terminal() && env::var_os("TERM").is_none_or(|name| name != "dumb");

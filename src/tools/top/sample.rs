@@ -4,13 +4,13 @@ use std::collections::HashMap;
 use std::time::Instant;
 
 use serde_json::{Value, json};
+use zkd_client::admin_api::http_client::Connector;
+use zkd_client::admin_api::overview::{Member, Overview};
+use zkd_client::admin_api::top::merge;
 
 use super::layout::TopView;
 use super::lists::{LISTS, TopRow};
-use crate::client::admin::Connector;
-use crate::client::api::top::merge;
-use crate::client::overview::{Member, Overview};
-use crate::tools::remote::{admin_of, member_with_id};
+use crate::remote::{admin_of, member_with_id};
 
 /// A member's response to `top`, or the reason why there is none.
 pub(super) struct TopResponse {

@@ -4,6 +4,9 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use clap::ValueEnum;
+use zkd_client::Client;
+use zkd_core::wire::proto::{Acl, ErrorCode, Perms};
+use zkd_io::terminal::interrupt::Interrupt;
 
 use super::connect::explain;
 use super::export::{hides_hashes, is_open};
@@ -13,11 +16,8 @@ use super::import_file::ImportFile;
 use super::live_znode::{AskedZnode, LiveZnode, ReadAhead, exists};
 use super::path_below;
 use super::survey::{Steps, Survey};
-use crate::client::Client;
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::progress::Progress;
-use crate::tools::acl_text::entry_text;
-use crate::wire::proto::{Acl, ErrorCode, Perms};
+use crate::acl_text::entry_text;
+use crate::progress::Progress;
 
 /// What an import does if the server has a znode with other data or another ACL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -242,9 +242,10 @@ fn owned(entry: Acl<'_>) -> Acl<'static> {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::wire::proto::Stat;
+
     use super::*;
-    use crate::tools::acl_text::parse_list;
-    use crate::wire::proto::Stat;
+    use crate::acl_text::parse_list;
 
     fn acl(text: &str) -> Vec<Acl<'static>> {
         parse_list(text.split(',')).expect(text)

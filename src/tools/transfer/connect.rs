@@ -4,13 +4,13 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
+use zkd_client::{Chroot, Client, ClientError, ConnectString, KeeperState, Options, Security, SessionState};
+use zkd_core::wire::proto::ErrorCode;
+use zkd_io::terminal::interrupt::Interrupt;
 
 use super::identities::SessionIdentities;
-use crate::client::{Chroot, Client, ClientError, ConnectString, KeeperState, Options, Security, SessionState};
-use crate::terminal::interrupt::Interrupt;
-use crate::tools::client_ports::ClientPorts;
-use crate::tools::remote::Remote;
-use crate::wire::proto::ErrorCode;
+use crate::client_ports::ClientPorts;
+use crate::remote::Remote;
 
 /// How long the first connection may take by default. An ensemble elects a new leader in less time.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(20);

@@ -6,6 +6,11 @@
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
+use zkd_client::{Client, ClientError, Op, Pending, Watch};
+use zkd_core::wire::path::RAISE_COUNTER;
+use zkd_core::wire::proto::{ErrorCode, Stat};
+use zkd_io::terminal::interrupt::Interrupt;
+
 use super::compare::ImportTarget;
 use super::connect::{explain, is_connection_lost};
 use super::format::{Counters, Lifetime};
@@ -13,11 +18,7 @@ use super::import_file::ImportFile;
 use super::live_znode::ReadAhead;
 use super::survey::{Steps, Survey};
 use super::{child_path, path_below};
-use crate::client::{Client, ClientError, Op, Pending, Watch};
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::progress::{Progress, Unit};
-use crate::wire::path::RAISE_COUNTER;
-use crate::wire::proto::{ErrorCode, Stat};
+use crate::progress::{Progress, Unit};
 
 /// The outcome for the znodes whose counters were lower than in the file.
 #[derive(Default, Debug)]

@@ -1,14 +1,15 @@
 //! Walks a subtree of a database on disk, in the same order as for a running server.
 
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::storage::Disk;
+use zkd_core::database::tree::{Tree, TtlEncoding, ZnodeOwner, ZnodeRef};
+use zkd_core::wire::ids::Zxid;
+use zkd_io::terminal::interrupt::Interrupt;
+
 use super::{SYSTEM_NAME, child_path};
-use crate::database::pipeline::Database;
-use crate::database::storage::Disk;
-use crate::database::tree::{Tree, TtlEncoding, ZnodeOwner, ZnodeRef};
-use crate::terminal::interrupt::Interrupt;
-use crate::tools::load::load_database;
-use crate::tools::offline::{PointInTime, find_position};
-use crate::tools::watched_disk::watch_disk;
-use crate::wire::ids::Zxid;
+use crate::load::load_database;
+use crate::offline::{PointInTime, find_position};
+use crate::watched_disk::watch_disk;
 
 /// Loads the database as it was at a point in time. Returns its last txn as well.
 ///

@@ -3,9 +3,9 @@
 use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read};
 
 use flate2::read::MultiGzDecoder;
+use zkd_core::config::Compression;
 
-use crate::database::storage::compression::Compression;
-use crate::tools::source::file_kind::{HEAD_BYTES, binary_kind};
+use crate::source::file_kind::{HEAD_BYTES, binary_kind};
 
 const BUFFER_BYTES: usize = 256 << 10;
 

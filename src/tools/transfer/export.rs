@@ -12,6 +12,12 @@ use anyhow::{bail, ensure};
 use clap::Args;
 use jiff::Timestamp;
 use serde_json::json;
+use zkd_client::Client;
+use zkd_client::admin_api::overview::Targets;
+use zkd_core::database::tree::{ZnodeOwner, ZnodeRef};
+use zkd_core::wire::proto::{Acl, ErrorCode, OPEN_ACL, Perms};
+use zkd_io::terminal::interrupt::{Interrupt, is_interrupted};
+use zkd_io::terminal::{INVOCATION_ERROR, print_error_line, report_error};
 
 use super::connect::{connect, explain};
 use super::database_tree;
@@ -20,19 +26,13 @@ use super::identities::SessionIdentities;
 use super::live_znode::{AskedZnode, LiveZnode};
 use super::server_kind::ServerKind;
 use super::server_tree::ServerTree;
-use crate::client::Client;
-use crate::client::overview::Targets;
-use crate::database::tree::{ZnodeOwner, ZnodeRef};
-use crate::terminal::interrupt::{Interrupt, is_interrupted};
-use crate::terminal::progress::{Progress, Unit};
-use crate::terminal::{INVOCATION_ERROR, print_error_line, report_error};
-use crate::tools::backup::key_args::IdentityArgs;
-use crate::tools::connect_args::{ConnectArgs, LOCAL_SERVER};
-use crate::tools::offline::PointInTime;
-use crate::tools::point_in_time_args::PointInTimeArgs;
-use crate::tools::source::{SourceArgs, is_source};
-use crate::tools::values;
-use crate::wire::proto::{Acl, ErrorCode, OPEN_ACL, Perms};
+use crate::backup::key_args::IdentityArgs;
+use crate::connect_args::{ConnectArgs, LOCAL_SERVER};
+use crate::offline::PointInTime;
+use crate::point_in_time_args::PointInTimeArgs;
+use crate::progress::{Progress, Unit};
+use crate::source::{SourceArgs, is_source};
+use crate::values;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -46,7 +46,7 @@ use crate::wire::proto::{Acl, ErrorCode, OPEN_ACL, Perms};
     zkd export zk1:2181,zk2:2181 /app > app.jsonl\n  \
     zkd export /var/lib/zookeeper /app --before-delete /app/config > app.jsonl\n  \
     zkd export zk1:2181 /app | zkd import --server other:2181")]
-pub(crate) struct ExportArgs {
+pub struct ExportArgs {
     /// A running server or ensemble (HOST:PORT[,...][/CHROOT] or a URL), or files: a data directory (dataDir), a server's
     /// configuration file, or a backup location. Omit it if --server or ZKD_SERVER names the server.
     #[arg(value_name = "SOURCE")]
@@ -98,7 +98,7 @@ impl<'a> Export<'a> {
 }
 
 /// Runs `zkd export`.
-pub(crate) fn run(args: &ExportArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &ExportArgs) -> anyhow::Result<ExitCode> {
     let job = match Export::of(args) {
         Ok(job) => job,
         Err(error) => {

@@ -2,15 +2,16 @@
 
 use std::collections::{HashSet, VecDeque};
 
+use zkd_client::{Client, Pending, Watch};
+use zkd_core::wire::path::ancestors;
+use zkd_core::wire::proto::ErrorCode;
+use zkd_io::terminal::interrupt::Interrupt;
+
 use super::compare::ImportTarget;
 use super::connect::explain;
 use super::server_kind::ServerKind;
 use super::server_tree::ServerTree;
 use super::survey::Survey;
-use crate::client::{Client, Pending, Watch};
-use crate::terminal::interrupt::Interrupt;
-use crate::wire::path::ancestors;
-use crate::wire::proto::ErrorCode;
 
 /// The maximum number of deletions in flight.
 const DELETIONS_IN_FLIGHT: usize = 1000;

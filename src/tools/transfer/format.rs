@@ -24,12 +24,12 @@ use base64::prelude::BASE64_STANDARD;
 use base64::{Engine, alphabet};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use zkd_core::database::tree::TTL_MAX_MS;
+use zkd_core::wire::proto::{Acl, Perms, Stat};
+use zkd_io::terminal::safe_text::json_line;
 
 use super::objects::VALUES_MAX;
-use crate::database::tree::TTL_MAX_MS;
-use crate::terminal::safe_text::json_line;
-use crate::tools::acl_text;
-use crate::wire::proto::{Acl, Perms, Stat};
+use crate::acl_text;
 
 /// The number of the format that this program writes, and the newest that it reads.
 pub(super) const FORMAT: u32 = 2;

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
-use crate::client::Client;
-use crate::client::admin::Credentials;
-use crate::database::auth::digest_id;
-use crate::wire::proto::{Acl, Perms};
+use zkd_client::Client;
+use zkd_client::admin_api::http_client::Credentials;
+use zkd_core::database::auth::digest_id;
+use zkd_core::wire::proto::{Acl, Perms};
 
 /// The user whom an import adds to ACLs until it is complete.
 pub(super) const IMPORT_USER: &str = "zkd-import";
@@ -70,7 +70,7 @@ pub(super) fn digest_entry(id: String, perms: Perms) -> Acl<'static> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tools::acl_text::{entry_text, parse_list};
+    use crate::acl_text::{entry_text, parse_list};
 
     fn acl(text: &str) -> Vec<Acl<'static>> {
         parse_list(text.split(',')).expect(text)

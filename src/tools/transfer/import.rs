@@ -7,6 +7,13 @@ use std::process::ExitCode;
 use anyhow::{Context, bail};
 use clap::Args;
 use serde_json::json;
+use zkd_client::{Client, ClientError, CreateMode, validate};
+use zkd_core::database::auth::digest_id;
+use zkd_core::wire::path::{ancestors, split};
+use zkd_core::wire::proto::ErrorCode;
+use zkd_io::terminal::interrupt::{Interrupt, is_interrupted};
+use zkd_io::terminal::safe_text::{Safe, ShortData, json_line};
+use zkd_io::terminal::{INVOCATION_ERROR, print_error_line, print_text, report_error};
 
 use super::compare::{Counts, Difference, ImportTarget, OnConflict, compare};
 use super::connect::{connect, connect_without_chroot, explain, is_connection_lost};
@@ -19,18 +26,11 @@ use super::path_below;
 use super::request_size::check_sizes;
 use super::survey::Survey;
 use super::write::{Written, write};
-use crate::client::{Client, ClientError, CreateMode, validate};
-use crate::database::auth::digest_id;
-use crate::terminal::interrupt::{Interrupt, is_interrupted};
-use crate::terminal::progress::{Progress, Unit};
-use crate::terminal::safe_text::{Safe, ShortData, json_line};
-use crate::terminal::{INVOCATION_ERROR, print_error_line, print_text, report_error};
-use crate::tools::client_ports::ClientPorts;
-use crate::tools::connect_args::{ConnectArgs, LOCAL_SERVER};
-use crate::tools::remote::Remote;
-use crate::tools::values;
-use crate::wire::path::{ancestors, split};
-use crate::wire::proto::ErrorCode;
+use crate::client_ports::ClientPorts;
+use crate::connect_args::{ConnectArgs, LOCAL_SERVER};
+use crate::progress::{Progress, Unit};
+use crate::remote::Remote;
+use crate::values;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -51,7 +51,7 @@ use crate::wire::proto::ErrorCode;
     zkd import app.jsonl --server zk1:2181 --diff\n  \
     zkd import app.jsonl --server zk1:2181 --to /copy-of-app\n  \
     zkd export old:2181 /app | zkd import --server new:2181")]
-pub(crate) struct ImportArgs {
+pub struct ImportArgs {
     /// The file to import. If it is omitted or is -, standard input is read.
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
@@ -80,7 +80,7 @@ const DIFF_FAILED: u8 = 2;
 const CONFLICTS_SHOWN: usize = 10;
 
 /// Runs `zkd import`.
-pub(crate) fn run(args: &ImportArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: &ImportArgs) -> anyhow::Result<ExitCode> {
     if !args.connect.names_server() {
         print_error_line("zkd: specify the ensemble to write to, with --server or ZKD_SERVER");
         return Ok(ExitCode::from(INVOCATION_ERROR));

@@ -10,14 +10,14 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use anyhow::{Context, anyhow, bail, ensure};
+use zkd_client::validate;
+use zkd_io::terminal::interrupt::Interrupt;
+use zkd_io::terminal::safe_text::Safe;
 
 use super::encoding::decoded;
 use super::format::{ExportLine, ExportedZnode};
 use super::identities::SessionIdentities;
 use super::objects::{ObjectPlace, each_object};
-use crate::client::validate;
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::safe_text::Safe;
 
 /// A message about an object is cut after this many characters, because it can quote the object.
 const MESSAGE_CHARS_MAX: usize = 500;

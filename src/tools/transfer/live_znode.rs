@@ -1,9 +1,10 @@
 //! Reads znodes from a running server, many at a time.
 
+use zkd_client::{Client, ClientError, Pending, Watch};
+use zkd_core::database::tree::{TtlEncoding, ZnodeOwner};
+use zkd_core::wire::proto::{Acl, ErrorCode, OPEN_ACL, Stat};
+
 use super::connect::{explain, is_connection_lost};
-use crate::client::{Client, ClientError, Pending, Watch};
-use crate::database::tree::{TtlEncoding, ZnodeOwner};
-use crate::wire::proto::{Acl, ErrorCode, OPEN_ACL, Stat};
 
 /// How often a read is repeated after the connection was lost.
 const ATTEMPTS_MAX: usize = 3;

@@ -26,8 +26,8 @@ mod server_tree;
 mod survey;
 mod write;
 
-pub(crate) use export::{ExportArgs, run as export};
-pub(crate) use import::{ImportArgs, run as import};
+pub use export::{ExportArgs, run as export};
+pub use import::{ImportArgs, run as import};
 pub use survey::check_export;
 
 /// The servers' own top-level znode. Export and import skip it.

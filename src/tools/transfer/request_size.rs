@@ -4,6 +4,9 @@
 //! refuses one that is too long with an error, and other servers close the connection.
 
 use anyhow::bail;
+use zkd_client::{ClientError, Watch};
+use zkd_core::wire::proto::ErrorCode;
+use zkd_io::terminal::safe_text::Safe;
 
 use super::compare::ImportTarget;
 use super::connect::explain;
@@ -12,9 +15,6 @@ use super::live_znode::repeat;
 use super::path_below;
 use super::survey::Survey;
 use super::write::{BATCH_BYTES, ImportChange};
-use crate::client::{ClientError, Watch};
-use crate::terminal::safe_text::Safe;
-use crate::wire::proto::ErrorCode;
 
 /// No server works with a lower limit, so shorter requests are not tried.
 const ALWAYS_ACCEPTED_BYTES: usize = 1024;

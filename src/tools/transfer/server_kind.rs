@@ -1,10 +1,11 @@
 //! How ClickHouse Keeper differs from ZooKeeper for export and import. The source is `src/Coordination` of ClickHouse.
 
+use zkd_client::Client;
+use zkd_core::wire::path::NEXT_SEQUENCE_MAX;
+use zkd_core::wire::proto::Stat;
+
 use super::SYSTEM_NAME;
 use super::format::Counters;
-use crate::client::Client;
-use crate::wire::path::NEXT_SEQUENCE_MAX;
-use crate::wire::proto::Stat;
 
 /// What a running server is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

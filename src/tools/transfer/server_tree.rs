@@ -5,12 +5,13 @@
 
 use std::collections::VecDeque;
 
+use zkd_client::{Client, ClientError, Pending, Watch};
+use zkd_core::wire::proto::{ErrorCode, Stat};
+
 use super::connect::{explain, is_connection_lost};
 use super::live_znode::{AskZnode, AskedZnode, LiveZnode, ReadAhead, repeat};
 use super::server_kind::ServerKind;
 use super::{SYSTEM_PATH, child_path};
-use crate::client::{Client, ClientError, Pending, Watch};
-use crate::wire::proto::{ErrorCode, Stat};
 
 /// How many families are read ahead.
 const FAMILIES_AHEAD: usize = 64;

@@ -5,16 +5,16 @@ use std::hash::{BuildHasher, RandomState};
 
 use anyhow::{bail, ensure};
 use aws_lc_rs::digest::{self, SHA256};
+use zkd_core::wire::path::split;
+use zkd_core::wire::proto::{AclBytes, Perms};
+use zkd_io::terminal::interrupt::Interrupt;
+use zkd_io::terminal::print_error_line;
 
 use super::encoding::decoded;
 use super::format::{Counters, ExportLine, ExportedZnode, Header};
 use super::identities::SessionIdentities;
 use super::import_file::{ImportFile, checked, fault_at};
 use super::objects::{ObjectPlace, each_object};
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::print_error_line;
-use crate::wire::path::split;
-use crate::wire::proto::{AclBytes, Perms};
 
 /// What the import does with the znode of a line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

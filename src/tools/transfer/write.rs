@@ -3,6 +3,10 @@
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
+use zkd_client::{Client, CreateMode, Op, Pending};
+use zkd_core::wire::proto::{AclBytes, OPEN_ACL, Perms, Stat};
+use zkd_io::terminal::interrupt::Interrupt;
+
 use super::compare::ImportTarget;
 use super::connect::explain;
 use super::counters::{RaisedCounters, raise_counters};
@@ -11,10 +15,7 @@ use super::identities::digest_entry;
 use super::import_file::ImportFile;
 use super::path_below;
 use super::survey::{Steps, Survey};
-use crate::client::{Client, CreateMode, Op, Pending};
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::progress::Progress;
-use crate::wire::proto::{AclBytes, OPEN_ACL, Perms, Stat};
+use crate::progress::Progress;
 
 /// Znodes that are written in one transaction.
 const BATCH_ZNODES: usize = 100;

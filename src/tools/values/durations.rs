@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use jiff::Span;
+use zkd_core::config::parse_duration;
 
 use super::{TypedValue, is_digits, unquoted, warn};
-use crate::config::parse_duration;
 
 /// Parses a duration such as 90s, 24h or 30d. A bare number is refused: `--keep-for 30` must not mean seconds.
-pub(in crate::tools) fn duration(text: &str) -> anyhow::Result<Duration> {
+pub(crate) fn duration(text: &str) -> anyhow::Result<Duration> {
     let duration = with_unit(text).filter(|duration| !duration.value.is_zero());
     duration.map(TypedValue::accept).ok_or_else(|| invalid(text, "90s, 24h or 30d"))
 }
 
 /// Parses the time for which something is kept. There, `m` can easily be meant as months.
-pub(in crate::tools) fn retention(text: &str) -> anyhow::Result<Duration> {
+pub(crate) fn retention(text: &str) -> anyhow::Result<Duration> {
     let duration = duration(text)?;
     if let Some(count) = unquoted(text).strip_suffix('m').map(str::trim_end).filter(|count| is_digits(count)) {
         let days = duration.as_secs() / 60 * 31;

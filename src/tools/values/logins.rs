@@ -3,15 +3,15 @@
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use zkd_client::admin_api::http_client::Credentials;
+use zkd_io::disk::read_text;
 
 use super::{TypedValue, unquoted, warn};
-use crate::client::admin::Credentials;
-use crate::server::config_files;
 
 /// Reads the logins in a file, in any encoding that editors write.
-pub(in crate::tools) fn read_logins(file: &Path) -> anyhow::Result<Vec<Credentials>> {
+pub(crate) fn read_logins(file: &Path) -> anyhow::Result<Vec<Credentials>> {
     let name = file.display().to_string();
-    let logins = logins(&name, &config_files::read(file)?)?;
+    let logins = logins(&name, &read_text(file)?)?;
     if logins.is_empty() {
         warn(&format!("{name} contains no login"));
     }
@@ -19,7 +19,7 @@ pub(in crate::tools) fn read_logins(file: &Path) -> anyhow::Result<Vec<Credentia
 }
 
 /// Parses the lines of `text`, which comes from `source`. Blank lines and comments are skipped.
-pub(in crate::tools) fn logins(source: &str, text: &str) -> anyhow::Result<Vec<Credentials>> {
+pub(crate) fn logins(source: &str, text: &str) -> anyhow::Result<Vec<Credentials>> {
     let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim()).zip(1..);
     let lines = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
     lines.map(|(line, number)| Ok(read_login(&format!("{source}, line {number}"), line)?.accept())).collect()

@@ -9,19 +9,17 @@ mod range_limit;
 mod times;
 
 use anyhow::Context;
-use jiff::Timestamp;
-use jiff::tz::TimeZone;
-
 pub(crate) use durations::seconds_or_duration;
 pub(super) use durations::{duration, retention};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 pub(super) use logins::{logins, read_logins};
 pub(super) use range_limit::{RangeLimit, TimeOrZxid, range_end, range_start};
 pub(super) use times::time;
-
-use crate::config::{CheckedValue, SIZES, ValueContext, parse_size, znode_path};
-use crate::terminal::print_error_line;
-use crate::terminal::safe_text::Safe;
-use crate::wire::ids::{SessionId, Zxid};
+use zkd_core::config::{CheckedValue, SIZES, ValueContext, parse_size, znode_path};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::Safe;
 
 /// How a text was read.
 #[derive(Clone, PartialEq, Eq, Debug)]

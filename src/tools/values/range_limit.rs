@@ -2,17 +2,17 @@
 
 use anyhow::anyhow;
 use jiff::{SignedDuration, Timestamp, Zoned};
+use zkd_core::wire::ids::Zxid;
 
 use super::times::{TIME_FORMS, doubt_whole_day, read_time, unix_time};
 use super::{TypedValue, read_zxid, unquoted};
-use crate::wire::ids::Zxid;
 
 /// A number is not taken for a Unix time that is further in the future.
 const FUTURE_MAX: SignedDuration = SignedDuration::from_hours(366 * 24);
 
 /// A position in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::tools) enum TimeOrZxid {
+pub(crate) enum TimeOrZxid {
     /// In ms since the Unix epoch.
     Time(i64),
     Zxid(Zxid),
@@ -20,7 +20,7 @@ pub(in crate::tools) enum TimeOrZxid {
 
 /// The readings of a text. The log decides between them.
 #[derive(Clone, Debug)]
-pub(in crate::tools) struct RangeLimit {
+pub(crate) struct RangeLimit {
     reading: TypedValue<TimeOrZxid>,
     /// The reading that applies if the first one is a zxid that the log does not have.
     otherwise: Option<TypedValue<TimeOrZxid>>,
@@ -28,7 +28,7 @@ pub(in crate::tools) struct RangeLimit {
 
 impl RangeLimit {
     /// Chooses a reading. `is_in_log` is only called for a number that can be a zxid or a Unix time.
-    pub(in crate::tools) fn resolve(self, is_in_log: impl FnOnce(Zxid) -> bool) -> TypedValue<TimeOrZxid> {
+    pub(crate) fn resolve(self, is_in_log: impl FnOnce(Zxid) -> bool) -> TypedValue<TimeOrZxid> {
         match (self.reading.value, self.otherwise) {
             (TimeOrZxid::Zxid(zxid), Some(otherwise)) if !is_in_log(zxid) => otherwise,
             _ => self.reading,
@@ -37,13 +37,13 @@ impl RangeLimit {
 }
 
 /// Parses the start of a range.
-pub(in crate::tools) fn range_start(text: &str) -> anyhow::Result<RangeLimit> {
+pub(crate) fn range_start(text: &str) -> anyhow::Result<RangeLimit> {
     let now = Zoned::now();
     read_limit(text, read_time(text, &now), now.timestamp())
 }
 
 /// Parses the end of a range.
-pub(in crate::tools) fn range_end(text: &str) -> anyhow::Result<RangeLimit> {
+pub(crate) fn range_end(text: &str) -> anyhow::Result<RangeLimit> {
     let now = Zoned::now();
     read_limit(text, read_time(text, &now).map(|time| doubt_whole_day(text, time)), now.timestamp())
 }

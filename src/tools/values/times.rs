@@ -19,7 +19,7 @@ const LAYOUTS: [&str; 6] =
 const TIMES_OF_DAY: [&str; 4] = ["%H:%M:%S%.f", "%H:%M", "%I:%M:%S %p", "%I:%M %p"];
 
 /// Parses a time, and returns it in ms since the Unix epoch. A time without a zone is in the local time zone.
-pub(in crate::tools) fn time(text: &str) -> anyhow::Result<i64> {
+pub(crate) fn time(text: &str) -> anyhow::Result<i64> {
     let read = read_time(text, &Zoned::now());
     let read = read.map_err(|why| anyhow!("invalid time {text:?}: {why}; expected for example {TIME_FORMS}"))?;
     Ok(doubt_whole_day(text, read).accept().as_millisecond())
@@ -190,7 +190,7 @@ pub(super) mod tests {
     use super::*;
 
     /// 2026-12-20 13:15 in central Europe.
-    pub(in crate::tools::values) fn now() -> Zoned {
+    pub(in crate::values) fn now() -> Zoned {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("valid");
         "2026-12-20T12:15:00Z".parse::<Timestamp>().expect("valid").to_zoned(zone)
     }

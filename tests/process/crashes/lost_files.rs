@@ -3,8 +3,8 @@
 
 use std::fs;
 
-use zkd::wire::ids::Sid;
-use zkd::wire::proto::ErrorCode;
+use zkd_core::wire::ids::Sid;
+use zkd_core::wire::proto::ErrorCode;
 
 use crate::support::{Ensemble, Server, eventually};
 

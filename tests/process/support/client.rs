@@ -3,9 +3,9 @@
 use std::io::{self, Read, Write};
 use std::net::{SocketAddrV4, TcpStream};
 
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::jute::{JuteWrite, buffer, int, text, vector};
-use zkd::wire::proto::{
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::jute::{JuteWrite, buffer, int, text, vector};
+use zkd_core::wire::proto::{
     AclBytes, ConnectRequest, ConnectResponse, ErrorCode, OPEN_ACL, OpCode, PASSWORD_LENGTH, ReplyHeader,
     RequestHeader, Stat,
 };

@@ -2,7 +2,7 @@
 
 use std::ops::{Index, IndexMut};
 
-use zkd::wire::ids::Sid;
+use zkd_core::wire::ids::Sid;
 
 use super::{Server, eventually};
 

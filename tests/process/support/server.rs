@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-use zkd::wire::ids::Sid;
+use zkd_core::wire::ids::Sid;
 
 use super::hosts::Host;
 use super::{Authority, Client, TIMEOUT, binary, eventually};

@@ -5,15 +5,16 @@ use std::fs::{self, File};
 use std::net::{SocketAddrV4, TcpListener};
 use std::path::PathBuf;
 use std::process::{Child, Command, Output};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-use zkd::client::{Client, Options};
-use zkd::config::ClientConfig;
-use zkd::security::ClientTls;
+use zkd_client::{Client, Options};
+use zkd_core::config::ClientConfig;
+use zkd_io::security::tls::ClientTls;
 
 use super::hosts::{Host, has_own_hosts};
 use super::{TIMEOUT, command, eventually};

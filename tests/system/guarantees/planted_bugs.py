@@ -26,6 +26,7 @@ from guarantees.check_parts import checker
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 SOURCES = ("Cargo.toml", "Cargo.lock", "build.rs", "src", "conf")
+LAYERS = ("core", "io", "client", "server", "tools")
 VARIABLE = "ZKD_PLANTED_BUG"
 SWITCH = f"""
 /// Whether this planted bug is turned on.
@@ -61,18 +62,18 @@ def edited_files(bugs: list[Bug]) -> dict[str, str]:
         for edit in bug["edit"]:
             switch = f"crate::is_planted({json.dumps(bug['name'])})"
             replace(edit["file"], edit["old"], edit["new"].replace("PLANTED", switch), f"the bug {bug['name']!r}")
-    for name in "src/lib.rs", "src/core/lib.rs":
+    for name in "src/core/lib.rs", "src/io/lib.rs":
         files[name] = (ROOT / name).read_text() + SWITCH
     # With their own names, the copies would overwrite the artifacts of the real packages in the shared target directory.
-    for name, old, new in (("Cargo.toml", '[package]\nname = "zkd"', '[package]\nname = "zkd-switched"'),
-                           ("Cargo.toml", '[[bin]]\nname = "zkd"', '[[bin]]\nname = "zkd-switched"'),
-                           ("Cargo.toml", 'default-run = "zkd"\n', ""),
-                           ("Cargo.toml", 'members = ["fuzz", ', "members = ["),
-                           ("src/core/Cargo.toml", 'name = "zkd-core"', 'name = "zkd-core-switched"'),
-                           ("src/core/Cargo.toml", "[lib]", '[lib]\nname = "zkd_core"')):
-        replace(name, old, new, "any bug")
-    manifest = files["Cargo.toml"].replace('zkd-core = { path', 'zkd-core = { package = "zkd-core-switched", path')
-    files["Cargo.toml"] = re.sub(r"\[\[bench]]\n(.+\n)+", "", manifest) + PROFILE % "zkd-switched" + PROFILE % "zkd-core-switched"
+    replace("Cargo.toml", 'name = "zkd"', 'name = "zkd-switched"', "any bug")
+    replace("Cargo.toml", 'default-run = "zkd"\n', "", "any bug")
+    files["Cargo.toml"] = re.sub(r"(?m)^(default-)?members = .*\n", "", files["Cargo.toml"]) + PROFILE % "zkd-switched"
+    for layer in LAYERS:
+        manifest = f"src/{layer}/Cargo.toml"
+        replace(manifest, f'name = "zkd-{layer}"', f'name = "zkd-{layer}-switched"', "any bug")
+        replace(manifest, "[lib]", f'[lib]\nname = "zkd_{layer}"', "any bug")
+        replace("Cargo.toml", f"zkd-{layer} = {{ path", f'zkd-{layer} = {{ package = "zkd-{layer}-switched", path', "any bug")
+        files["Cargo.toml"] += PROFILE % f"zkd-{layer}-switched"
     return files
 
 

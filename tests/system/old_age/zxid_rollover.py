@@ -2,7 +2,7 @@
 
 Every leader starts its epoch with the counter at 0, whatever its files say, and 2^32 txns take most of a day. So the members
 of the main ensemble only start from a used-up epoch. Two kinds of server can start near the end: a standalone server, which
-continues the zxid of its snapshot, and an Apache leader with `testingonly.initialZxid`. The scenarios in tests/scenario show a
+continues the zxid of its snapshot, and an Apache leader with `testingonly.initialZxid`. The scenarios in src/core/tests/scenario show a
 zkd leader stepping down, with a lower limit.
 """
 

@@ -38,7 +38,7 @@ impl Credentials {
     }
 
     /// The value of the header `Authorization`.
-    pub(crate) fn header(&self) -> String {
+    pub fn header(&self) -> String {
         let Self { scheme, data } = self;
         if data.is_empty() {
             scheme.clone()

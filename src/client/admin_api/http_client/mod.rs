@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+pub use credentials::{Credentials, DIGEST_IN_BASE64};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
@@ -18,17 +19,15 @@ use serde_json::Value;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
-
-pub use credentials::{Credentials, DIGEST_IN_BASE64};
 pub use url::{ADMIN_PORT, AdminUrl, HostSocket};
+use zkd_core::config::{TlsConfig, TlsSettings, is_loopback};
+use zkd_io::security::tls::{ClientTls, Stream, TlsError};
+use zkd_io::sockets::local_peer::{listens_at, root_or_own_user};
 
 use super::overview::{Endpoint, NoResponse, addresses_of, open};
-use crate::config::{TlsConfig, TlsSettings, is_loopback};
-use crate::security::{ClientTls, Stream, TlsError};
-use crate::sockets::local_peer::{listens_at, root_or_own_user};
 
 /// The response of an admin server that answers only probes so far.
-pub(crate) const LOADING: &str = "the server is loading its data\n";
+pub const LOADING: &str = "the server is loading its data\n";
 /// How long an admin server may be silent by default. The first `top` request on a large tree takes several seconds.
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// A server that runs an action is never silent for this long.
@@ -162,7 +161,7 @@ impl Connector {
     }
 
     /// The same for a command that shows more to a caller with rights.
-    pub(crate) async fn get_with_login(&self, url: &AdminUrl, command: &str) -> Result<Value, AdminError> {
+    pub async fn get_with_login(&self, url: &AdminUrl, command: &str) -> Result<Value, AdminError> {
         if self.withholds_password(url) {
             return self.get(url, command).await;
         }
@@ -335,8 +334,8 @@ async fn connect(connector: &Connector, url: &AdminUrl, addresses: &[SocketAddr]
 }
 
 /// Where root and the server's own user reach the admin server whose `info` has this `host_socket`.
-pub(crate) fn host_socket_address(name: &str) -> std::io::Result<std::os::unix::net::SocketAddr> {
-    crate::platform::abstract_address(format!("zkd/admin/{name}").as_bytes())
+pub fn host_socket_address(name: &str) -> std::io::Result<std::os::unix::net::SocketAddr> {
+    zkd_io::platform::abstract_address(format!("zkd/admin/{name}").as_bytes())
 }
 
 /// Fails if the server is on another host, or does not admit this user.

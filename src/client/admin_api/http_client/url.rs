@@ -3,8 +3,7 @@
 use std::fmt;
 
 use serde::{Serialize, Serializer};
-
-use crate::config::HostPort;
+use zkd_core::config::HostPort;
 
 /// The default of `admin.serverPort`.
 pub const ADMIN_PORT: u16 = 8080;

@@ -8,12 +8,12 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use zkd_core::replication::peer::Mode;
+use zkd_io::security::tls::{Stream, explain_for_user, is_not_tls, is_refusal, is_tls_error};
+use zkd_io::sockets::resolve::locate;
 
 use super::{Endpoint, MemberInfo, Route};
-use crate::client::admin::{AdminError, AdminUrl, Connector};
-use crate::replication::peer::Mode;
-use crate::security::{Stream, explain_for_user, is_not_tls, is_refusal, is_tls_error};
-use crate::sockets::resolve::locate;
+use crate::admin_api::http_client::{AdminError, AdminUrl, Connector};
 
 /// By default, a server that does not respond within this time is reported as unreachable.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -62,7 +62,7 @@ pub enum NoResponse {
 
 impl NoResponse {
     /// The failure of a connection that was open.
-    pub(in crate::client) fn of_exchange(error: &io::Error) -> Self {
+    pub(crate) fn of_exchange(error: &io::Error) -> Self {
         if is_not_tls(error) {
             Self::NotTls
         } else if is_refusal(error) {
@@ -186,12 +186,12 @@ impl From<AdminError> for NoResponse {
 }
 
 /// The addresses of a host, for [`open`]. This is not part of the timeout for a response.
-pub(in crate::client) async fn addresses_of(host: &str, port: u16) -> Result<Vec<SocketAddr>, NoResponse> {
+pub(crate) async fn addresses_of(host: &str, port: u16) -> Result<Vec<SocketAddr>, NoResponse> {
     locate(host, port).await.map_err(|error| NoResponse::Unreachable(reason(&error)))
 }
 
 /// Connects, and makes the TLS handshake if the port needs one.
-pub(in crate::client) async fn open(endpoint: &Endpoint, addresses: &[SocketAddr]) -> Result<Stream, NoResponse> {
+pub(crate) async fn open(endpoint: &Endpoint, addresses: &[SocketAddr]) -> Result<Stream, NoResponse> {
     let socket = TcpStream::connect(addresses).await.map_err(|error| match error.kind() {
         ErrorKind::ConnectionRefused => NoResponse::Refused,
         _ => NoResponse::Unreachable(reason(&error)),

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::sleep;
+use zkd_core::config::{is_loopback, is_wildcard};
+use zkd_core::replication::peer::Mode;
+use zkd_io::sockets::resolve::locate;
 
 use super::ask::{NoResponse, Reached, ask};
 use super::verdict::judge_named;
 use super::{Absence, Endpoint, KnownMember, Member, MemberInfo, MemberPorts, Overview, Route, Targets};
-use crate::client::admin::{AdminUrl, Connector, HostSocket};
-use crate::config::{is_loopback, is_wildcard};
-use crate::replication::peer::Mode;
-use crate::sockets::resolve::locate;
+use crate::admin_api::http_client::{AdminUrl, Connector, HostSocket};
 
 /// How much later the next port of a server is tried.
 const NEXT_ROUTE_DELAY: Duration = Duration::from_millis(150);

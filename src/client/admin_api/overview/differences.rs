@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 
 use super::{Member, MemberInfo, Overview};
-use crate::client::admin::Connector;
+use crate::admin_api::http_client::Connector;
 
 type Values = BTreeMap<String, String>;
 
 /// A sentence for each setting that differs. Apache's servers and older releases report none.
-pub(crate) fn differing_settings(members: &[Member]) -> Vec<String> {
+pub fn differing_settings(members: &[Member]) -> Vec<String> {
     differences(members.iter().filter_map(|member| Some((member.id?, &member.info.as_ref()?.settings))), true)
 }
 
@@ -32,14 +32,14 @@ fn differences<'a>(members: impl Iterator<Item = (i64, &'a Values)>, shows_value
 }
 
 /// "server 2", or "servers 1, 3".
-pub(crate) fn server_names(ids: &[i64]) -> String {
+pub fn server_names(ids: &[i64]) -> String {
     let list = ids.iter().map(i64::to_string).collect::<Vec<_>>().join(", ");
     format!("{} {list}", if ids.len() == 1 { "server" } else { "servers" })
 }
 
 impl Overview {
     /// A sentence for each difference in superusers and operators. The admin servers tell those only to an operator.
-    pub(crate) async fn differing_secrets(&self, connector: &Connector) -> Vec<String> {
+    pub async fn differing_secrets(&self, connector: &Connector) -> Vec<String> {
         let answers = self.members.iter().map(|member| async move {
             member.info.as_ref().filter(|info| !info.settings.is_empty())?;
             let (id, url) = (member.id?, member.admin.as_ref().filter(|url| !connector.withholds_password(url))?);

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::client::DEFAULT_PORT;
-use crate::config::{HostPort, is_wildcard};
-use crate::security::ClientTls;
+use zkd_core::config::{HostPort, is_wildcard};
+use zkd_io::security::tls::ClientTls;
+
+use crate::DEFAULT_PORT;
 
 /// Where clients connect to a server.
 #[derive(Clone, Debug)]

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use zkd_core::config::ProtectionKind;
+use zkd_core::wire::ids::Zxid;
+
 use super::findings::{Finding, Severity, Subject};
 use super::{Member, MemberInfo};
-use crate::config::ProtectionKind;
-use crate::wire::ids::Zxid;
 
 /// A finding for each member with Apache or an older release that lacks a protection which another member reports.
 pub(super) fn silent_gaps(members: &[Member]) -> Vec<Finding> {
@@ -38,7 +39,7 @@ pub(super) fn silent_gaps(members: &[Member]) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::overview::SharingState;
+    use crate::admin_api::overview::SharingState;
 
     #[test]
     fn only_a_member_that_lacks_an_existing_protection_is_named() {

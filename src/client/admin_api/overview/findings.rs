@@ -1,13 +1,13 @@
 //! The sentences of a verdict, each with what it is about. The console colours its tiles by them, and judges nothing itself.
 
 use serde::Serialize;
+use zkd_core::metrics::Warning;
 
 use super::Member;
-use crate::metrics::Warning;
 
 /// One thing that needs an operator's attention.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Finding {
     /// The `myid` of the member that it concerns. `None` for the whole ensemble, which a standalone server is.
     pub member: Option<i64>,
@@ -33,7 +33,7 @@ impl Finding {
 /// The figure that a finding is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub enum Subject {
     /// Whether the ensemble is writable, and would stay so after a failure.
     Quorum,
@@ -94,7 +94,7 @@ pub(super) fn endangers_restart(notice: &str) -> bool {
 /// How serious a finding is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub enum Severity {
     /// It leaves the verdict's level alone.
     Notice,

@@ -12,24 +12,23 @@ mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
 pub use ask::{NoResponse, Reached, ask, four_letter_word};
 pub(super) use ask::{addresses_of, open};
 pub use collect::{collect, collect_around};
-pub(crate) use differences::{differing_settings, server_names};
+pub use differences::{differing_settings, server_names};
 pub use endpoint::Endpoint;
 pub use findings::{Finding, Severity, Subject};
+use serde::{Deserialize, Serialize};
 pub use targets::{InvalidTarget, NamedServer, Route, Targets};
 pub use verdict::{Assessment, Level, Verdict};
+use zkd_core::config::SharingConfig;
+use zkd_core::metrics::Warning;
+use zkd_core::operations::health::{Liveness, MemberState};
+use zkd_core::replication::peer::Mode;
+use zkd_core::wire::ids::{Sid, Zxid};
+use zkd_io::security::tls::OwnCertificate;
 
-use super::admin::AdminUrl;
-use crate::config::SharingConfig;
-use crate::metrics::Warning;
-use crate::operations::health::{Liveness, MemberState};
-use crate::replication::peer::Mode;
-use crate::security::tls::OwnCertificate;
-use crate::wire::ids::{Sid, Zxid};
+use super::http_client::AdminUrl;
 
 /// The state of an ensemble or of a standalone server.
 #[derive(Clone, Debug, Serialize)]
@@ -136,7 +135,7 @@ impl Overview {
 
 /// One member: its own response, or what other members know of it.
 #[derive(Clone, Debug, Default, Serialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Member {
     /// Its `myid`, if that is known.
     pub id: Option<i64>,
@@ -159,13 +158,13 @@ pub struct Member {
     #[serde(skip)]
     pub rejects_caller: Option<String>,
     /// Its admin server, if that is known and can be used from here.
-    #[cfg_attr(test, ts(as = "Option<String>"))]
+    #[cfg_attr(feature = "typescript", ts(as = "Option<String>"))]
     pub admin: Option<AdminUrl>,
     /// The number of transactions that it lacks, compared with the most up-to-date member.
     pub behind: Option<u64>,
     /// Its own response.
     #[serde(flatten)]
-    #[cfg_attr(test, ts(skip))]
+    #[cfg_attr(feature = "typescript", ts(skip))]
     pub info: Option<MemberInfo>,
 }
 
@@ -200,7 +199,7 @@ pub enum Absence {
 /// The response to the four-letter word and the command `info`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct MemberInfo {
     /// `myid`; `None` for a standalone server.
     #[serde(skip_serializing)]
@@ -210,26 +209,26 @@ pub struct MemberInfo {
     pub ensemble_id: Option<String>,
     /// Present with `sharedSettings=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, ts(skip))]
+    #[cfg_attr(feature = "typescript", ts(skip))]
     pub shared_settings: Option<SharingState>,
     /// The names of the protections among the shared settings. Apache's servers and releases up to 0.3.0 do not report them.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, ts(skip))]
+    #[cfg_attr(feature = "typescript", ts(skip))]
     pub protections: Option<BTreeSet<String>>,
     /// Those of its `warnings` that concern the shared settings.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[cfg_attr(test, ts(skip))]
+    #[cfg_attr(feature = "typescript", ts(skip))]
     pub unenforced: Vec<String>,
     /// The name of the socket at which root and the server's own user reach its admin server.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, ts(skip))]
+    #[cfg_attr(feature = "typescript", ts(skip))]
     pub host_socket: Option<String>,
     /// The certificates with which root on its host, and the member itself, connect to the members. 0.4.0 does not report them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    #[cfg_attr(test, ts(skip))]
+    #[cfg_attr(feature = "typescript", ts(skip))]
     pub certificates: BTreeSet<OwnCertificate>,
     /// As in `srvr`.
-    #[cfg_attr(test, ts(as = "String"))]
+    #[cfg_attr(feature = "typescript", ts(as = "String"))]
     pub role: Mode,
     /// Whether it serves clients.
     pub serves: bool,
@@ -256,7 +255,7 @@ pub struct MemberInfo {
     pub lacks_inodes: bool,
     /// Why it cannot write the current members to its configuration files. `warnings` says so too.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, ts(skip))]
+    #[cfg_attr(feature = "typescript", ts(skip))]
     pub unsaved_members: Option<String>,
     /// How long the process has run.
     pub uptime_seconds: u64,
@@ -323,11 +322,11 @@ pub struct SharingState {
 }
 
 impl SharingState {
-    pub(crate) fn zxid(&self) -> Zxid {
+    pub fn zxid(&self) -> Zxid {
         self.zxid.parse().unwrap_or_default()
     }
 
-    pub(crate) fn accepts(&self, key: &str) -> bool {
+    pub fn accepts(&self, key: &str) -> bool {
         SharingConfig { is_enabled: true, ignored: self.ignored.clone() }.accepts(key)
     }
 }
@@ -335,7 +334,7 @@ impl SharingState {
 /// How far `zkd backup` has reported its location to be complete.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct LastBackup {
     /// The backup has every transaction that is older than this.
     pub age_seconds: u64,
@@ -348,7 +347,7 @@ pub struct LastBackup {
 
 /// What one member knows of another.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct KnownMember {
     /// Its `myid`.
     pub id: i64,
@@ -369,7 +368,7 @@ pub struct KnownMember {
 /// Where a server listens. A wildcard address stands for all addresses of its host.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct MemberPorts {
     /// `clientPort`, as `HOST:PORT`.
     pub client: Option<String>,

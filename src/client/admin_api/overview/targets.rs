@@ -2,10 +2,11 @@
 
 use std::fmt;
 
+use zkd_core::config::{Config, HostPort, ServerRole, ServerSpec};
+
 use super::{Endpoint, KnownMember, Overview};
-use crate::client::DEFAULT_PORT;
-use crate::client::admin::AdminUrl;
-use crate::config::{Config, HostPort, ServerRole, ServerSpec};
+use crate::DEFAULT_PORT;
+use crate::admin_api::http_client::AdminUrl;
 
 /// A port of a server.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,15 +1,15 @@
 //! Sums up the state of an ensemble in one sentence.
 
 use serde::Serialize;
+use zkd_core::config::{ServerRole, ServerSpec};
+use zkd_core::operations::health::failures_tolerated;
+use zkd_core::replication::peer::Mode;
+use zkd_core::replication::zab::Ensemble;
+use zkd_core::wire::ids::Sid;
 
 use super::enforcement::silent_gaps;
 use super::findings::{Finding, Severity, Subject, endangers_restart};
 use super::{Absence, KnownMember, LastBackup, Member, MemberInfo, differing_settings};
-use crate::config::{ServerRole, ServerSpec};
-use crate::operations::health::failures_tolerated;
-use crate::replication::peer::Mode;
-use crate::replication::zab::Ensemble;
-use crate::wire::ids::Sid;
 
 /// A follower that lacks more transactions is reported. A small lag is normal, because the members are not queried at the same
 /// instant.
@@ -23,7 +23,7 @@ const DISK_FREE_MIN: (u64, u64) = (10, 10_000_000_000);
 /// How serious it is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub enum Level {
     /// Nothing is wrong.
     Healthy,
@@ -41,7 +41,7 @@ pub enum Level {
 
 /// The state of an ensemble.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Verdict {
     /// How serious it is.
     pub level: Level,
@@ -51,7 +51,7 @@ pub struct Verdict {
 
 /// A verdict in its parts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(feature = "typescript", derive(ts_rs::TS))]
 pub struct Assessment {
     /// The verdict without the notices among the findings.
     pub summary: Verdict,
@@ -526,7 +526,7 @@ mod tests {
 
     #[test]
     fn a_notice_degrades_the_ensemble_only_if_a_restart_would_do_harm() {
-        use crate::metrics::Warning;
+        use zkd_core::metrics::Warning;
         for (notice, level) in [
             (Warning::RefusesNewCertificate { reason: "wrong host".to_owned() }, Level::Degraded),
             (Warning::KeepsOldCertificate, Level::Degraded),

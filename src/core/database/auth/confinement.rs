@@ -3,6 +3,7 @@
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use tracing::warn;
 
 use super::{AuthConfig, DIGEST, Identity, X509, digest};
 use crate::config::{AppMode, AppRule, ApplicationConfig};

@@ -6,6 +6,8 @@ use std::borrow::Cow;
 use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 
+use tracing::{info, warn};
+
 use super::ClientConnection;
 use super::answer::has_failed;
 use crate::database::auth::{AuthConfig, Identity, java_address};

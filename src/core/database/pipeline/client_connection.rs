@@ -21,18 +21,17 @@ use std::sync::atomic::{AtomicBool, AtomicU8};
 use std::task::Waker;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
-
 pub(super) use chunks::OutputChunk;
 pub use chunks::UnsentMemory;
 pub use info::ConnectionInfo;
 pub use long_read::LongRead;
+use parking_lot::{Mutex, MutexGuard};
 pub use receive::{FrameArrival, receive};
 pub(super) use receive::{ReceiveBatch, begin_too_long, keep_alive, receive_in, refuse_too_long};
+use tracing::info;
 
 pub(super) use self::queue::WriteTurn;
 use self::queue::{LargeRequest, QueuedRequest, RequestQueue, WaitingRead, WritePermit};
-
 use super::audit::{AuditRecord, DeletionNote};
 use super::database::Database;
 use super::early_refusal::RefusalReason;

@@ -4,10 +4,12 @@ mod limits;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::task::Waker;
 
 use parking_lot::{Mutex, RwLock};
+use tracing::error;
 
 pub use self::limits::DatabaseLimits;
 use super::audit::ephemeral_deleted;

@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tracing::warn;
+
 use super::database::Database;
 use super::znode_loader::{NewZnodeLoader, SameThreadLoader, ZnodeLoader};
 use crate::database::auth::AuthConfig;

@@ -1,6 +1,8 @@
 //! Refuses requests before they are queued or sent to the leader: those that waited for too long (TH-06), and, if
 //! `zookeeper.enableEagerACLCheck` is set, writes that the ACLs on this server forbid (AC-18).
 
+use tracing::warn;
+
 use super::activity::abbreviate;
 use super::database::Database;
 use crate::database::auth::Identity;

@@ -14,6 +14,7 @@ use std::task::Waker;
 
 use bytes::{Buf, BytesMut};
 use parking_lot::MutexGuard;
+use tracing::debug;
 
 use self::waiting::{NextRequest, Waiting};
 pub use self::waiting::{Wait, WaitReason};

@@ -15,6 +15,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+pub use limits::SEQUENCE_WARNING;
+pub use request_shape::{makes_ephemeral, may_take_or_release_lock, multi_result_ops};
+pub use unsafe_for_apache::refuse_unsafe_for_apache;
 
 use self::limits::WriteLimits;
 use super::bulk_work::BulkPace;
@@ -35,10 +38,6 @@ use crate::wire::proto::{
     SetData,
 };
 use crate::wire::txn::{CreateKind, CreateTxn, SetAclTxn, SetDataTxn, Txn, TxnDigest, TxnHeader};
-
-pub use limits::SEQUENCE_WARNING;
-pub use request_shape::{makes_ephemeral, may_take_or_release_lock, multi_result_ops};
-pub use unsafe_for_apache::refuse_unsafe_for_apache;
 
 /// The settings that decide what is allowed.
 #[derive(Clone, Debug)]

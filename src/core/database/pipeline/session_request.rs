@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use tracing::info;
+
 use super::client_connection::ConnectionState;
 use super::database::Database;
 use crate::wire::ids::SessionId;

@@ -1,7 +1,8 @@
 //! Statistics of requests and connections, as `srvr`, `stat` and `cons` show them.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 
 use super::activity::Activity;
 use super::unread_answers::UnreadResponses;

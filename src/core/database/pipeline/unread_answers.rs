@@ -8,10 +8,12 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::task::Waker;
 
 use parking_lot::Mutex;
+use tracing::{debug, warn};
 
 use super::client_connection::{ClientConnection, UnsentMemory};
 use super::shared_output::SharedOutput;

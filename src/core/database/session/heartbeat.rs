@@ -3,10 +3,8 @@
 //! A member of an ensemble learns from time to time that its clients' activity before some moment has reached a leader which
 //! still had a quorum afterwards. That moment is *confirmed*.
 
-use std::sync::atomic::{
-    AtomicI64, AtomicU32,
-    Ordering::{Relaxed, SeqCst},
-};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicI64, AtomicU32};
 
 use crate::time::{AtomicInstant, Instant, Millis, SessionTimeout};
 use crate::wire::ids::Zxid;

@@ -9,7 +9,7 @@ use bytes::{Buf, BufMut};
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 
-pub use crate::config::Compression;
+use crate::config::Compression;
 
 impl Compression {
     /// The suffix of the file's name.

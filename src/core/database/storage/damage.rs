@@ -4,13 +4,13 @@ use std::io::{self, Read};
 
 use rustix::io::Errno;
 
-use super::compression::Compression;
 use super::disk::{Dir, Disk};
 use super::recovery::RecoveryError;
 use super::snapshot::{FILE_END, SnapshotError, SnapshotFault, read_snapshot};
 use super::snapshot_files::{SnapshotFile, list_snapshots};
 use super::truncate::Discard;
 use super::txn_log::{END, LogError, LogFault, PREFIX_LENGTH, RECORD_OVERHEAD, ZXID_AT};
+use crate::config::Compression;
 use crate::wire::ids::Zxid;
 
 /// The modulus of both sums of Adler-32.

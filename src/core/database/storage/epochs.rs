@@ -4,9 +4,7 @@
 use std::io;
 
 use super::disk::{Dir, Disk, is_full, read_if_exists, temporary_name};
-use crate::wire::ids::{Epoch, Zxid};
-
-pub use crate::wire::ids::RESTORE_EPOCH_STEP;
+use crate::wire::ids::{Epoch, RESTORE_EPOCH_STEP, Zxid};
 
 /// Whether this epoch was begun by a restore rather than by a leader.
 #[must_use]

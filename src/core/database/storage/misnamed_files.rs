@@ -3,13 +3,13 @@
 
 use std::io::{self, Read};
 
-use super::compression::Compression;
 use super::disk::{Dir, Disk, is_unfinished_file};
 use super::log_files::LogFile;
 use super::snapshot::{Trailer, read_snapshot};
 use super::snapshot_body::SnapshotSink;
 use super::snapshot_files::SnapshotFile;
 use super::txn_log::{HEADER_LENGTH, LogReader, LogStep};
+use crate::config::Compression;
 use crate::database::tree::{ContentCrc, StoredStat, digest_covers};
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::AclBytes;

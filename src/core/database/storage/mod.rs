@@ -4,6 +4,14 @@
 //! Nothing here opens a file. All access goes through [`Disk`], so that a simulated ensemble can crash between any two
 //! steps. `zkd::disk` has the real files, the log thread and the directory lock.
 
+#![warn(
+    clippy::ignored_unit_patterns,
+    clippy::items_after_statements,
+    clippy::iter_on_single_items,
+    clippy::match_bool,
+    clippy::needless_for_each
+)]
+
 pub mod compression;
 mod damage;
 pub mod disk;

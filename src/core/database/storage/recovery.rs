@@ -5,10 +5,8 @@
 //! files stay as they are. A member may then [repair itself](super::repair). Otherwise the server does not start, and the
 //! message tells the operator what to do.
 
-use std::fmt;
-use std::io;
+use std::{fmt, io};
 
-use super::compression::Compression;
 use super::damage::is_altered_snapshot;
 use super::disk::{Dir, Disk};
 use super::durable::Durable;
@@ -20,6 +18,7 @@ use super::snapshot::{SnapshotError, Trailer, read_snapshot};
 use super::snapshot_body::SnapshotSink;
 use super::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
 use super::txn_log::{BODY_BYTES_MAX_DEFAULT, HEADER_LENGTH, LogError, LogFault};
+use crate::config::Compression;
 use crate::wire::ids::Zxid;
 use crate::wire::txn::LogEntry;
 

@@ -1,8 +1,8 @@
 //! The cases of the table in storage.md 7, on a disk in memory.
 
 use super::*;
+use crate::config::Compression;
 use crate::database::storage::MemoryDisk;
-use crate::database::storage::compression::Compression;
 use crate::database::storage::epochs::open_epochs;
 use crate::database::storage::flushed_zxid::{FLUSHED_FILE, create_flushed, write_flushed};
 use crate::database::storage::last_logged::{LAST_LOGGED_FILE, write_last_logged};

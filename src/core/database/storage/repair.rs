@@ -6,6 +6,8 @@
 use std::fmt::Write as _;
 use std::io;
 
+use tracing::warn;
+
 use super::damage::{is_damage, mend_end_byte};
 use super::disk::{Dir, Disk, read_if_exists, temporary_name};
 use super::durable::Durable;

@@ -79,7 +79,7 @@ pub fn purge_before(snapshots: &[SnapshotFile], logs: &[LogFile], next_log: Opti
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::database::storage::compression::Compression;
+    use crate::config::Compression;
 
     fn plan(snapshots: &[(i64, bool)], logs: &[i64], keep: usize, pinned: Option<i64>) -> (Vec<String>, Vec<String>) {
         let snapshots: Vec<_> =

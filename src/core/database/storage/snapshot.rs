@@ -7,9 +7,10 @@ use std::io::{self, Read, Write};
 
 use bytes::BufMut;
 
-use super::compression::{Compression, Compressor};
+use super::compression::Compressor;
 use super::read_buffer::ReadBuffer;
 use super::snapshot_body::{BodyProgress, SnapshotBodyFault, SnapshotBodyReader, SnapshotSink};
+use crate::config::Compression;
 use crate::wire::ids::Zxid;
 use crate::wire::jute::{JuteError, JuteWrite, Parsed, fail, int, long, text};
 use crate::wire::txn::TxnDigest;

@@ -2,9 +2,9 @@
 
 use std::io::{self, Write};
 
-use super::compression::Compression;
 use super::disk::{Dir, Disk};
 use super::snapshot::{FILE_END, SnapshotWriter, Trailer};
+use crate::config::Compression;
 use crate::wire::ids::Zxid;
 
 /// The name of a snapshot file.

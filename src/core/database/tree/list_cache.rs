@@ -2,7 +2,8 @@
 //! sorting them at once would delay other clients.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::child_list::EncodedChildren;
 use super::java_order::{child_mask, each_child};

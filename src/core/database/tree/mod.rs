@@ -26,33 +26,32 @@ mod znode_table;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use acls::AclId;
+use acls::AclTable;
 pub use apply::{ChangeListener, TreeChange};
 pub use builder::{ParsedZnodes, SnapshotZnodeError, TreeBuilder};
+pub use digest::ContentCrc;
+pub(crate) use digest::covers as digest_covers;
 pub use java_order::{EphemeralRank, java_order_of_longs, java_order_of_names};
+use list_cache::ListCache;
 pub use list_cache::ListState;
 pub use net_changes::{ChangedZnode, MissedEvent, NetChanges};
 pub use owner::{TTL_MAX_MS, TtlEncoding, ZnodeOwner};
+use parking_lot::RwLock;
+pub(crate) use quota::Quotas;
 pub use quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits, QuotaUsage, is_quota_of_root};
 pub use read::ZnodeRef;
-pub use stat::StoredStat;
-pub use subtree_sizes::SubtreeSizes;
-
-pub use digest::ContentCrc;
-pub(crate) use digest::covers as digest_covers;
-pub(crate) use quota::Quotas;
-pub(crate) use znode_table::ZnodeId;
-
-use crate::wire::ids::SessionId;
-use crate::wire::path::{CONFIG, QUOTA_ROOT};
-use crate::wire::proto::READ_ACL;
-use acls::AclTable;
-use list_cache::ListCache;
-use parking_lot::RwLock;
 use recent_changes::RecentChanges;
 pub use settings_znode::SettingsZnode;
 use snapshot_walk::Walk;
 pub use snapshot_walk::WalkProgress;
+pub use stat::StoredStat;
+pub use subtree_sizes::SubtreeSizes;
+pub(crate) use znode_table::ZnodeId;
 use znode_table::{ROOT, Znode, ZnodeTable};
+
+use crate::wire::ids::SessionId;
+use crate::wire::path::{CONFIG, QUOTA_ROOT};
+use crate::wire::proto::READ_ACL;
 
 /// What a znode counts towards [`Tree::memory_bytes`] beside its path and its data: its records, and its entries in indexes.
 pub const ZNODE_BYTES: u64 = 128;

@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::wire::ids::SessionId;
-use crate::wire::jute::JuteWrite;
+use tracing::warn;
 
 use super::Tree;
 use super::znode_table::{ROOT, ZnodeId, ZnodeTable};
+use crate::wire::ids::SessionId;
+use crate::wire::jute::JuteWrite;
 
 /// A running walk.
 #[derive(Debug)]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tracing::{debug, error};
 
 use super::ReloadedDatabase;
 use crate::database::auth::AuthConfig;

@@ -1,7 +1,7 @@
 //! What the I/O layer tells and asks a server about damage to its files.
 
-use super::core::RepairState;
 use super::server::QuorumPeer;
+use super::state::RepairState;
 use crate::database::storage::epochs::Epochs;
 use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::time::{Instant, Now};
@@ -39,29 +39,29 @@ impl QuorumPeer {
     /// Lets a member that was just created repair itself.
     #[must_use]
     pub fn with_repair_state(mut self, now: Now, state: RepairState) -> Self {
-        self.core.set_repair_state(now, state);
+        self.state.set_repair_state(now, state);
         self
     }
 
     /// R8: an operator has decided to go on with a tree that has failed its digests.
     pub fn accept_tree(&mut self) {
-        self.core.set_tree_suspect(false);
+        self.state.set_tree_suspect(false);
     }
 
     /// What a scrub has to find; `None` while this server does not serve, or if it keeps nothing on disk.
     #[must_use]
     pub fn expected_files(&self) -> Option<ExpectedFiles> {
-        let core = &self.core;
+        let peer = &self.state;
         let is_member = self.election.is_some();
-        let has_role = !is_member || core.role_status.epoch > 0;
-        if !has_role || !self.writes_snapshots() || !core.is_disk_work_done() {
+        let has_role = !is_member || peer.role_status.epoch > 0;
+        if !has_role || !self.writes_snapshots() || !peer.is_disk_work_done() {
             return None;
         }
         Some(ExpectedFiles {
-            role_since: core.role_status.serving_since,
-            durable: core.log.durable.zxid(),
+            role_since: peer.role_status.serving_since,
+            durable: peer.log.durable.zxid(),
             member: if is_member {
-                Some(MemberFiles { epochs: core.epochs, record: core.provenance.record.clone() })
+                Some(MemberFiles { epochs: peer.epochs, record: peer.provenance.record.clone() })
             } else {
                 None
             },
@@ -70,6 +70,6 @@ impl QuorumPeer {
 
     /// Writes the epoch files and `ensembleRecord` again, because a scrub has found them damaged.
     pub fn rewrite_epoch_files(&mut self) {
-        self.core.rewrite_epoch_files();
+        self.state.rewrite_epoch_files();
     }
 }

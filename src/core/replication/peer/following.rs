@@ -23,9 +23,9 @@ use self::serving::{ReceivedPackets, Serving};
 use self::synchronisation::Synchronisation;
 pub(super) use self::synchronisation::Truncation;
 use super::Output;
-use super::clients::Clients;
-use super::core::Core;
+use super::learner_clients::Clients;
 use super::leave::{Leave, Outcome};
+use super::state::PeerState;
 use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::database::storage::epochs::EpochFile;
 use crate::events::Event;
@@ -64,7 +64,7 @@ pub(super) struct Learner {
     link: LinkId,
     /// When the last packet of the leader came.
     heard_at: Instant,
-    /// Until when the leader's silence is no sign of failure. See [`Core::excused_until`].
+    /// Until when the leader's silence is no sign of failure. See [`PeerState::excused_until`].
     excused_until: Option<Instant>,
     /// What the leader can do, as its notification and its LEADERINFO have shown.
     features: PeerFeatures,
@@ -173,14 +173,14 @@ impl LearnerPhase {
 
 impl Learner {
     /// Begins to follow the server that was elected.
-    pub(super) fn begin(core: &mut Core, now: Now, leader: Sid, features: PeerFeatures) -> Self {
-        let mut dialling = Dialling::begin(core, now, leader);
+    pub(super) fn begin(peer: &mut PeerState, now: Now, leader: Sid, features: PeerFeatures) -> Self {
+        let mut dialling = Dialling::begin(peer, now, leader);
         Self {
             phase: LearnerPhase::Connecting,
             leader,
-            is_observer: core.observes(),
+            is_observer: peer.observes(),
             is_successor: false,
-            link: dialling.dial(core, now),
+            link: dialling.dial(peer, now),
             features: if dialling.target() == leader { features } else { PeerFeatures::Apache },
             sync_heartbeats: None,
             dialling,
@@ -211,8 +211,8 @@ impl Learner {
     }
 
     /// The size of the txns in memory that wait for work on this server's files, bytes.
-    pub(super) fn backlog_bytes(&self, core: &Core) -> usize {
-        let is_sync_blocked = !core.is_disk_work_done() && self.serving().is_none();
+    pub(super) fn backlog_bytes(&self, peer: &PeerState) -> usize {
+        let is_sync_blocked = !peer.is_disk_work_done() && self.serving().is_none();
         let waits = !self.inbox.is_empty() || is_sync_blocked;
         if waits { self.early_bytes } else { 0 }
     }
@@ -240,37 +240,37 @@ impl Learner {
     }
 
     /// Ends the role.
-    pub(super) fn leave(&self, core: &mut Core) {
-        core.outbox.close_leader();
+    pub(super) fn leave(&self, peer: &mut PeerState) {
+        peer.outbox.close_leader();
         if self.serving().is_some_and(|serving| serving.observers.is_some()) {
-            Observers::leave(core);
+            Observers::leave(peer);
         }
     }
 
     /// The leader was reached.
-    pub(super) fn leader_connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
+    pub(super) fn leader_connected(&mut self, peer: &mut PeerState, now: Now, link: LinkId) {
         if link != self.link || !matches!(self.phase, LearnerPhase::Connecting) {
             return;
         }
         self.heard_at = now.instant;
         self.phase = LearnerPhase::AwaitingEpoch;
         // With an oracle, commits wait for a follower that is synchronising, so it asks for no more time.
-        let init_limits = if core.oracle() == Oracle::Absent { SYNC_INIT_LIMITS } else { 0 };
+        let init_limits = if peer.oracle() == Oracle::Absent { SYNC_INIT_LIMITS } else { 0 };
         self.sync_heartbeats = Some(SyncHeartbeats {
-            next_at: now.instant + core.heartbeat_interval(),
-            until: now.instant + init_limits * core.init_limit(),
+            next_at: now.instant + peer.heartbeat_interval(),
+            until: now.instant + init_limits * peer.init_limit(),
         });
-        core.outbox.send_to_leader(&Packet::LearnerInfo(LearnerInfo {
+        peer.outbox.send_to_leader(&Packet::LearnerInfo(LearnerInfo {
             observer: self.is_observer,
-            epoch: core.epochs.accepted,
-            sid: Some(core.me().0),
-            config_version: core.members().version(),
+            epoch: peer.epochs.accepted,
+            sid: Some(peer.me().0),
+            config_version: peer.members().version(),
             features: PeerFeatures::OWN,
         }));
     }
 
     /// The leader was not reached, or its connection is gone.
-    pub(super) fn leader_gone(&mut self, core: &mut Core, now: Now, link: LinkId) -> Outcome {
+    pub(super) fn leader_gone(&mut self, peer: &mut PeerState, now: Now, link: LinkId) -> Outcome {
         if link != self.link {
             return Ok(());
         }
@@ -278,10 +278,10 @@ impl Learner {
             LearnerPhase::Connecting => {}
             // A proxy accepts every connection, and closes it if nothing listens behind it yet.
             LearnerPhase::AwaitingEpoch => self.phase = LearnerPhase::Connecting,
-            LearnerPhase::Refused => return Err(core.refuse_leader(self.leader)),
+            LearnerPhase::Refused => return Err(peer.refuse_leader(self.leader)),
             _ => return Err(Leave::because("the connection to the leader was lost")),
         }
-        if let Some(link) = self.dialling.failed(core, now)? {
+        if let Some(link) = self.dialling.failed(peer, now)? {
             self.link = link;
         }
         Ok(())
@@ -309,45 +309,45 @@ impl Learner {
     }
 
     /// The leader's history has diverged from this server's (rule D4 of docs/replication.md).
-    fn diverged(&mut self, core: &mut Core, leader: LeaderKind) -> Outcome {
-        if core.give_up_untouched_history() {
+    fn diverged(&mut self, peer: &mut PeerState, leader: LeaderKind) -> Outcome {
+        if peer.give_up_untouched_history() {
             return Err(Leave::because(
                 "the leader has a different history; this server's has no client writes and will be replaced",
             ));
         }
         if leader == LeaderKind::WithoutEpochs {
             // Such a leader does not understand REFUSE.
-            return Err(core.refuse_leader(self.leader));
+            return Err(peer.refuse_leader(self.leader));
         }
-        core.outbox.send_to_leader(&Packet::Refuse(core.last_in_files()));
+        peer.outbox.send_to_leader(&Packet::Refuse(peer.last_in_files()));
         self.phase = LearnerPhase::Refused;
         Ok(())
     }
 
     /// Connects to this leader again, and asks for a snapshot.
-    fn ask_for_snapshot(&mut self, core: &mut Core, now: Now, reason: &str) -> Outcome {
+    fn ask_for_snapshot(&mut self, peer: &mut PeerState, now: Now, reason: &str) -> Outcome {
         if self.asked == Some(RequestedSync::Snapshot) {
             let reason = format!("synchronisation failed even after asking for a snapshot: {reason}");
-            return Err(Leave::avoiding(self.leader, core.avoid_time(), &reason));
+            return Err(Leave::avoiding(self.leader, peer.avoid_time(), &reason));
         }
         Event::AsksForSnapshot { leader: self.leader.0, reason }.report();
-        self.ask_for(core, now, RequestedSync::Snapshot)
+        self.ask_for(peer, now, RequestedSync::Snapshot)
     }
 
-    fn ask_for(&mut self, core: &mut Core, now: Now, request: RequestedSync) -> Outcome {
-        core.outbox.close_leader();
+    fn ask_for(&mut self, peer: &mut PeerState, now: Now, request: RequestedSync) -> Outcome {
+        peer.outbox.close_leader();
         self.asked = Some(request);
         self.inbox.clear();
         self.early_bytes = 0;
         self.phase = LearnerPhase::Connecting;
-        self.link = self.dialling.again(core, now);
+        self.link = self.dialling.again(peer, now);
         Ok(())
     }
 
     /// The leader has sent something.
     pub(super) fn leader_messages(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         link: LinkId,
         messages: Vec<LeaderMessage>,
@@ -356,41 +356,41 @@ impl Learner {
             return Ok(());
         }
         if self.serving().is_some() {
-            self.excused_until = self.excused_until.max(Some(core.excused_until(self.heard_at, now)));
+            self.excused_until = self.excused_until.max(Some(peer.excused_until(self.heard_at, now)));
         } else {
             self.early_bytes += messages.iter().map(txn_bytes).sum::<usize>();
         }
         self.heard_at = now.instant;
         self.inbox.extend(messages);
-        self.handle_inbox(core, now)
+        self.handle_inbox(peer, now)
     }
 
     /// Handles what the leader has sent, as far as that is possible now. It has to wait while the log is being truncated, or
     /// while a snapshot file is written and the next message changes files as well.
-    fn handle_inbox(&mut self, core: &mut Core, now: Now) -> Outcome {
-        let metrics = Arc::clone(&core.config.metrics);
+    fn handle_inbox(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
+        let metrics = Arc::clone(&peer.config.metrics);
         let mut received = ReceivedPackets::new(&metrics);
         while !matches!(self.phase, LearnerPhase::Truncating(_))
             && let Some(message) = self.inbox.pop_front()
         {
-            if core.snapshots.is_writing_file() && changes_files(&message) {
+            if peer.snapshots.is_writing_file() && changes_files(&message) {
                 self.inbox.push_front(message);
                 return Ok(());
             }
             match message {
                 _ if matches!(self.phase, LearnerPhase::Refused) => {}
                 LeaderMessage::Packet(Packet::Refuse(last)) => {
-                    core.give_up_untouched_history();
+                    peer.give_up_untouched_history();
                     return Err(Leave::because(format!(
                         "the leader is stepping down for a member that has data up to {last}"
                     )));
                 }
-                LeaderMessage::Packet(Packet::Unleased(times)) => self.take_unleased(core, now, times),
-                LeaderMessage::Database(load) => self.take_database(core, now, *load)?,
+                LeaderMessage::Packet(Packet::Unleased(times)) => self.take_unleased(peer, now, times),
+                LeaderMessage::Database(load) => self.take_database(peer, now, *load)?,
                 LeaderMessage::Packet(packet) => match &mut self.phase {
-                    LearnerPhase::Serving(_) => self.serve_packet(core, now, packet, &mut received)?,
-                    LearnerPhase::Synchronising(_) => self.synchronise(core, now, packet)?,
-                    _ => self.handshake(core, now, packet)?,
+                    LearnerPhase::Serving(_) => self.serve_packet(peer, now, packet, &mut received)?,
+                    LearnerPhase::Synchronising(_) => self.synchronise(peer, now, packet)?,
+                    _ => self.handshake(peer, now, packet)?,
                 },
             }
         }
@@ -399,45 +399,45 @@ impl Learner {
 
     /// UNLEASED: the members that may be serving without leases, as Apache servers do, each with the milliseconds for which it may go
     /// on. If this server becomes the leader, it expires no session of theirs before then (rule C7 of docs/replication.md).
-    fn take_unleased(&self, core: &mut Core, now: Now, times: Vec<(Sid, u64)>) {
+    fn take_unleased(&self, peer: &mut PeerState, now: Now, times: Vec<(Sid, u64)>) {
         if !self.features.tracks_unleased() {
             return;
         }
         let list = times.into_iter().map(|(sid, ms)| (sid, now.instant + Millis(ms))).collect();
         if self.serving().is_some() {
-            core.store_unleased(list);
+            peer.store_unleased(list);
         } else {
             // Before UPTODATE, the list is saved with the rest of `ensembleRecord`, which precedes the synchronised history.
-            core.provenance.unleased = Some(list);
+            peer.provenance.unleased = Some(list);
         }
     }
 
     /// LEADERINFO: the leader tells its epoch, and what it can do.
-    fn leader_info(&mut self, core: &mut Core, now: Now, epoch: LeaderEpoch, features: PeerFeatures) -> Outcome {
-        if core.has_diverged_from(epoch.history.as_ref()) {
-            return self.diverged(core, epoch.leader_kind());
+    fn leader_info(&mut self, peer: &mut PeerState, now: Now, epoch: LeaderEpoch, features: PeerFeatures) -> Outcome {
+        if peer.has_diverged_from(epoch.history.as_ref()) {
+            return self.diverged(peer, epoch.leader_kind());
         }
-        core.begin_repair(now);
+        peer.begin_repair(now);
         // zkd 0.2.0 and 0.3.0 send the same LEADERINFO, so the higher level from the leader's notification stays.
         self.features = if features.has_leases() { self.features.max(features) } else { features };
         if !features.tracks_unleased() {
             // This leader would not keep the list up to date.
-            core.provenance.unleased = None;
+            peer.provenance.unleased = None;
         }
-        core.database.write().set_leader_knows_clickhouse(features.knows_clickhouse());
-        self.accept_epoch(core, epoch)
+        peer.database.write().set_leader_knows_clickhouse(features.knows_clickhouse());
+        self.accept_epoch(peer, epoch)
     }
 
     /// Handles a packet before the leader has begun to send its history.
-    fn handshake(&mut self, core: &mut Core, now: Now, packet: Packet) -> Outcome {
+    fn handshake(&mut self, peer: &mut PeerState, now: Now, packet: Packet) -> Outcome {
         // Txns cannot continue a log that is damaged, incomplete, or of another history.
-        let has_unusable_log = core.provenance.state != HistoryState::Known && core.log.last > Zxid::ZERO;
-        let needs_snapshot = self.asked == Some(RequestedSync::Snapshot) || core.is_repairing() || has_unusable_log;
+        let has_unusable_log = peer.provenance.state != HistoryState::Known && peer.log.last > Zxid::ZERO;
+        let needs_snapshot = self.asked == Some(RequestedSync::Snapshot) || peer.is_repairing() || has_unusable_log;
         match (&mut self.phase, packet) {
             (_, Packet::Ping(_)) => Ok(()),
             (LearnerPhase::AwaitingEpoch, Packet::LeaderInfo { zxid, features, epochs, configurations }) => {
                 let epoch = LeaderEpoch { number: zxid.epoch(), history: epochs, configurations };
-                self.leader_info(core, now, epoch, features)
+                self.leader_info(peer, now, epoch, features)
             }
             (LearnerPhase::AwaitingEpoch, Packet::DuplicateMyid) => Err(Leave::for_a_while(
                 "another server with the same myid follows the leader, so this one stays out of the ensemble for 30 s; \
@@ -446,23 +446,23 @@ impl Learner {
             )),
             (LearnerPhase::AwaitingSync(_), Packet::Diff(_) | Packet::Trunc(_)) if needs_snapshot => {
                 let reason = "the leader did not send the snapshot that this server needs";
-                Err(Leave::avoiding(self.leader, core.avoid_time(), reason))
+                Err(Leave::avoiding(self.leader, peer.avoid_time(), reason))
             }
             // The arm above has taken a request for a snapshot, so this server has asked for an overlap: it has claimed to be one txn
             // behind. The first txn after DIFF shows whether the leader's last txn is the same.
             (LearnerPhase::AwaitingSync(_), Packet::Diff(_)) if self.asked.is_some() => Ok(()),
-            (LearnerPhase::AwaitingSync(epoch), Packet::Diff(_)) if core.doubts_last_txn(epoch.history.as_ref()) => {
-                match core.last_txn() {
-                    Some((last, before)) => self.ask_for(core, now, RequestedSync::Overlap { last, before }),
-                    None => self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN),
+            (LearnerPhase::AwaitingSync(epoch), Packet::Diff(_)) if peer.doubts_last_txn(epoch.history.as_ref()) => {
+                match peer.last_txn() {
+                    Some((last, before)) => self.ask_for(peer, now, RequestedSync::Overlap { last, before }),
+                    None => self.ask_for_snapshot(peer, now, UNKNOWN_ORIGIN),
                 }
             }
             (LearnerPhase::AwaitingSync(epoch), Packet::Diff(_)) => {
-                self.phase = LearnerPhase::Synchronising(Synchronisation::continue_log(core, std::mem::take(epoch)));
+                self.phase = LearnerPhase::Synchronising(Synchronisation::continue_log(peer, std::mem::take(epoch)));
                 Ok(())
             }
             (LearnerPhase::AwaitingSync(epoch), Packet::Snap(zxid)) => {
-                core.unload_large_tree();
+                peer.unload_large_tree();
                 self.phase = LearnerPhase::Synchronising(Synchronisation::with_snapshot(std::mem::take(epoch), zxid));
                 Ok(())
             }
@@ -470,21 +470,21 @@ impl Learner {
                 if let Some(RequestedSync::Overlap { last, .. }) = self.asked =>
             {
                 let (Packet::Proposal { txn, .. } | Packet::Inform { txn, .. }) = packet else {
-                    return self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN);
+                    return self.ask_for_snapshot(peer, now, UNKNOWN_ORIGIN);
                 };
                 let leader = epoch.leader_kind();
                 match TxnHeader::decode(&txn) {
                     Ok((_, first)) if first == last => {
                         self.phase =
-                            LearnerPhase::Synchronising(Synchronisation::continue_log(core, std::mem::take(epoch)));
+                            LearnerPhase::Synchronising(Synchronisation::continue_log(peer, std::mem::take(epoch)));
                         Ok(())
                     }
                     // The leader has another txn under the same zxid.
-                    Ok((_, first)) if first.zxid == last.zxid => self.diverged(core, leader),
-                    Ok(_) | Err(_) => self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN),
+                    Ok((_, first)) if first.zxid == last.zxid => self.diverged(peer, leader),
+                    Ok(_) | Err(_) => self.ask_for_snapshot(peer, now, UNKNOWN_ORIGIN),
                 }
             }
-            (LearnerPhase::AwaitingSync(_), Packet::Trunc(zxid)) => self.truncate(core, now, zxid),
+            (LearnerPhase::AwaitingSync(_), Packet::Trunc(zxid)) => self.truncate(peer, now, zxid),
             (phase, packet) => Err(Leave::because(format!(
                 "the leader sent {packet:?} while this server was waiting for {}",
                 phase.awaited()
@@ -493,30 +493,30 @@ impl Learner {
     }
 
     /// LEADERINFO: this server promises to follow no older epoch.
-    fn accept_epoch(&mut self, core: &mut Core, epoch: LeaderEpoch) -> Outcome {
+    fn accept_epoch(&mut self, peer: &mut PeerState, epoch: LeaderEpoch) -> Outcome {
         let number = epoch.number;
-        let accepted = core.epochs.accepted;
+        let accepted = peer.epochs.accepted;
         if number < accepted {
             let reason = format!(
                 "the leader's epoch {number} is older than the accepted epoch {accepted}; if the other members were emptied or \
                  rolled back, resynchronise this server"
             );
-            return Err(Leave::avoiding(self.leader, core.avoid_time(), &reason));
+            return Err(Leave::avoiding(self.leader, peer.avoid_time(), &reason));
         }
         if number == accepted {
-            self.acknowledge_epoch(core, epoch, Promise::Repeated);
+            self.acknowledge_epoch(peer, epoch, Promise::Repeated);
         } else {
             self.phase = LearnerPhase::AcceptingEpoch(epoch);
-            core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
+            peer.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
         }
         Ok(())
     }
 
     /// Sends ACKEPOCH.
-    fn acknowledge_epoch(&mut self, core: &mut Core, epoch: LeaderEpoch, promise: Promise) {
-        assert!(core.epochs.accepted == epoch.number, "epoch {} is acknowledged before it is on disk", epoch.number);
+    fn acknowledge_epoch(&mut self, peer: &mut PeerState, epoch: LeaderEpoch, promise: Promise) {
+        assert!(peer.epochs.accepted == epoch.number, "epoch {} is acknowledged before it is on disk", epoch.number);
         let history = match self.asked {
-            None => core.own_history().reported(),
+            None => peer.own_history().reported(),
             // With the epoch -1, the leader cannot take this server's history for newer than its own.
             Some(RequestedSync::Overlap { before, .. }) => StateSummary::new(-1, before),
             Some(RequestedSync::Snapshot) => StateSummary::SNAPSHOT_REQUEST,
@@ -526,104 +526,104 @@ impl Learner {
             Promise::New => Epoch::try_from(history.epoch).unwrap_or(-1),
             Promise::Repeated => -1,
         };
-        core.outbox.send_to_leader(&Packet::AckEpoch { zxid: history.zxid, epoch: joined });
+        peer.outbox.send_to_leader(&Packet::AckEpoch { zxid: history.zxid, epoch: joined });
         self.phase = LearnerPhase::AwaitingSync(epoch);
     }
 
     /// An epoch file of this server is written.
-    pub(super) fn epoch_written(&mut self, core: &mut Core, now: Now, file: EpochFile, epoch: Epoch) {
+    pub(super) fn epoch_written(&mut self, peer: &mut PeerState, now: Now, file: EpochFile, epoch: Epoch) {
         match (&mut self.phase, file) {
             (LearnerPhase::AcceptingEpoch(accepted), EpochFile::Accepted) if accepted.number == epoch => {
                 let accepted = std::mem::take(accepted);
                 self.heard_at = now.instant;
-                self.acknowledge_epoch(core, accepted, Promise::New);
+                self.acknowledge_epoch(peer, accepted, Promise::New);
             }
             (LearnerPhase::Synchronising(synchronisation), EpochFile::Current) => {
-                if synchronisation.epoch_joined(core, epoch) {
+                if synchronisation.epoch_joined(peer, epoch) {
                     self.heard_at = now.instant;
-                    core.finish_repair(now);
+                    peer.finish_repair(now);
                 }
             }
             (_, _) => {}
         }
     }
 
-    /// This server's log is synced up to `core.log.durable`.
-    pub(super) fn log_synced(&mut self, core: &mut Core, now: Now) {
-        core.outbox.log_synced(core.log.durable);
-        self.log_history(core, now);
+    /// This server's log is synced up to `peer.log.durable`.
+    pub(super) fn log_synced(&mut self, peer: &mut PeerState, now: Now) {
+        peer.outbox.log_synced(peer.log.durable);
+        self.log_history(peer, now);
     }
 
     /// A snapshot file is written, or could not be written.
-    pub(super) fn snapshot_written(&mut self, core: &mut Core, now: Now) -> Outcome {
-        self.log_history(core, now);
-        self.handle_inbox(core, now)
+    pub(super) fn snapshot_written(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
+        self.log_history(peer, now);
+        self.handle_inbox(peer, now)
     }
 
     /// Packets from an observer that learns from this server.
-    pub(super) fn observer_packets(&mut self, core: &mut Core, now: Now, link: LinkId, packets: Vec<Packet>) {
+    pub(super) fn observer_packets(&mut self, peer: &mut PeerState, now: Now, link: LinkId, packets: Vec<Packet>) {
         let Some(Serving { observers: Some(observers), clients, .. }) = self.serving_mut() else { return };
-        for (session, timeout) in observers.packets(core, now, link, packets) {
-            clients.observer_asks(core, now, link, session, timeout);
+        for (session, timeout) in observers.packets(peer, now, link, packets) {
+            clients.observer_asks(peer, now, link, session, timeout);
         }
     }
 
     /// A client asks for a session.
     pub(super) fn connect(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
     ) {
         match self.serving_mut() {
-            Some(serving) if !core.stopping => serving.connect(core, now, connection, request),
-            Some(_) | None => core.outbox.abort_client(connection),
+            Some(serving) if !peer.stopping => serving.connect(peer, now, connection, request),
+            Some(_) | None => peer.outbox.abort_client(connection),
         }
     }
 
     /// Writes of this server's clients.
-    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) {
-        core.config.metrics.sample(BasicSummary::learner_request_processor_queue_size, requests.len() as u64);
+    pub(super) fn writes(&mut self, peer: &mut PeerState, now: Now, requests: Vec<WriteRequest>) {
+        peer.config.metrics.sample(BasicSummary::learner_request_processor_queue_size, requests.len() as u64);
         match self.serving_mut() {
-            Some(serving) => serving.writes(core, now, requests),
-            None => core.outbox.drop_requests(&requests),
+            Some(serving) => serving.writes(peer, now, requests),
+            None => peer.outbox.drop_requests(&requests),
         }
     }
 
     /// Applies what is committed, and sends the responses to clients.
-    pub(super) fn apply(&mut self, core: &mut Core, now: Now) {
+    pub(super) fn apply(&mut self, peer: &mut PeerState, now: Now) {
         if let Some(serving) = self.serving_mut() {
-            serving.apply(core, now);
+            serving.apply(peer, now);
         }
     }
 
-    pub(super) fn tick(&mut self, core: &mut Core, now: Now) -> Outcome {
+    pub(super) fn tick(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
         match &mut self.phase {
             LearnerPhase::Connecting => {
-                if let Some(link) = self.dialling.tick(core, now)? {
+                if let Some(link) = self.dialling.tick(peer, now)? {
                     self.link = link;
                 }
             }
-            LearnerPhase::Serving(serving) => serving.tick(core, now),
+            LearnerPhase::Serving(serving) => serving.tick(peer, now),
             _ => {}
         }
         let is_heartbeat_due = self.next_heartbeat().is_some_and(|at| at <= now.instant);
         if is_heartbeat_due && let Some(heartbeats) = &mut self.sync_heartbeats {
-            heartbeats.next_at = now.instant + core.heartbeat_interval();
+            heartbeats.next_at = now.instant + peer.heartbeat_interval();
             // The heartbeat is a PING without sessions.
-            core.outbox.report_sessions(Zxid::ZERO, Vec::new());
+            peer.outbox.report_sessions(Zxid::ZERO, Vec::new());
         }
-        if self.silence_until(core).is_none_or(|until| now.instant < until) {
+        if self.silence_until(peer).is_none_or(|until| now.instant < until) {
             return Ok(());
         }
         let reason = format!("the leader has sent nothing for {} ms", now.since(self.heard_at));
         if self.serving().is_some() {
-            core.detector.timed_out(now, self.leader);
+            peer.detector.timed_out(now, self.leader);
             return Err(Leave::without(self.dialling.target(), reason));
         }
-        core.detector.failed_joins.fail(now.instant);
-        Err(Leave::avoiding(self.dialling.target(), core.avoid_time(), &reason))
+        peer.detector.failed_joins.fail(now.instant);
+        Err(Leave::avoiding(self.dialling.target(), peer.avoid_time(), &reason))
     }
 
     /// When this server next tells the leader that it is still synchronising.
@@ -638,45 +638,45 @@ impl Learner {
     }
 
     /// Until when the leader may be silent. While this server connects, [`Dialling`] has a limit of its own.
-    fn silence_until(&self, core: &Core) -> Option<Instant> {
+    fn silence_until(&self, peer: &PeerState) -> Option<Instant> {
         let limit = match &self.phase {
             LearnerPhase::Connecting => return None,
-            LearnerPhase::Synchronising(synchronisation) if synchronisation.has_joined() => core.sync_limit(),
-            LearnerPhase::Serving(_) => core.sync_limit(),
-            _ => core.init_limit(),
+            LearnerPhase::Synchronising(synchronisation) if synchronisation.has_joined() => peer.sync_limit(),
+            LearnerPhase::Serving(_) => peer.sync_limit(),
+            _ => peer.init_limit(),
         };
         let limit_ends_at = self.heard_at + limit;
-        let Some(timeout) = self.heartbeat_timeout(core) else { return Some(limit_ends_at) };
+        let Some(timeout) = self.heartbeat_timeout(peer) else { return Some(limit_ends_at) };
         // Silence means nothing while this server itself has not been listening.
-        let silent_since = self.heard_at.max(core.pauses.listening_since());
+        let silent_since = self.heard_at.max(peer.pauses.listening_since());
         let timed_out_at = silent_since + timeout;
         let failed_at = self.excused_until.map_or(timed_out_at, |excused| excused.max(timed_out_at));
         Some(limit_ends_at.min(failed_at))
     }
 
     /// The shorter timeout for a leader that sends heartbeats in this phase; `None` if only `initLimit` or `syncLimit` applies.
-    fn heartbeat_timeout(&self, core: &Core) -> Option<Millis> {
+    fn heartbeat_timeout(&self, peer: &PeerState) -> Option<Millis> {
         match &self.phase {
-            LearnerPhase::Serving(_) if self.features.has_leases() => Some(core.silence_max()),
+            LearnerPhase::Serving(_) if self.features.has_leases() => Some(peer.silence_max()),
             LearnerPhase::Serving(_) => None,
             // A long transfer that every hiccup restarts would never end.
             LearnerPhase::Synchronising(synchronisation) if synchronisation.is_by_snapshot => None,
-            _ if self.features.has_early_heartbeats() => Some(core.join_timeout(core.silence_max())),
+            _ if self.features.has_early_heartbeats() => Some(peer.join_timeout(peer.silence_max())),
             LearnerPhase::AwaitingEpoch if self.is_successor && self.dialling.target() == self.leader => {
-                Some(core.join_timeout(core.silence_max()))
+                Some(peer.join_timeout(peer.silence_max()))
             }
             _ => None,
         }
     }
 
     /// When [`Learner::tick`] is due.
-    pub(super) fn next_deadline(&self, core: &Core) -> Option<Instant> {
+    pub(super) fn next_deadline(&self, peer: &PeerState) -> Option<Instant> {
         let phase_due = match &self.phase {
             LearnerPhase::Connecting => Some(self.dialling.next_deadline()),
-            LearnerPhase::Serving(serving) => serving.next_deadline(core),
+            LearnerPhase::Serving(serving) => serving.next_deadline(peer),
             _ => self.next_heartbeat(),
         };
-        [self.silence_until(core), phase_due].into_iter().flatten().min()
+        [self.silence_until(peer), phase_due].into_iter().flatten().min()
     }
 }
 

@@ -25,6 +25,8 @@ mod unleased;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tracing::debug;
+
 use self::broadcast::Broadcast;
 use self::confirmation::Confirmation;
 use self::digest_poll::DigestPolls;
@@ -33,13 +35,13 @@ use self::establishment::{Discovery, Establishment, NewEpoch};
 use self::hand_over::DeferredRequest;
 use self::support::Yielding;
 use self::unleased::Unleased;
-use super::core::{CardSource, Core};
 use super::learner_handler::{
     LearnerHandler, LearnerHandlers, LearnerStage, learner_statuses, remove_learner, send_cards,
 };
 use super::learner_sync::{Rejected, log_read, synchronise_waiting};
 use super::leave::{Leave, Outcome};
 use super::role_status::{Mode, RoleStatus};
+use super::state::{CardSource, PeerState};
 use super::write_coordinator::WriteCoordinator;
 use super::{LearnerPort, Output};
 use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
@@ -119,32 +121,32 @@ impl LeaderPhase {
 impl Leader {
     /// Begins to lead: after an election, or because the last leader has named this server its successor. A quorum has to
     /// connect within `timeout`.
-    pub(super) fn begin(core: &mut Core, now: Now, timeout: Millis) -> Self {
+    pub(super) fn begin(peer: &mut PeerState, now: Now, timeout: Millis) -> Self {
         assert!(
-            core.provenance.state == HistoryState::Known,
+            peer.provenance.state == HistoryState::Known,
             "a server leads with a {:?} history",
-            core.provenance.state
+            peer.provenance.state
         );
-        assert!(core.is_settled(), "a server leads before its history is on disk");
-        core.outbox.after_log(Output::Listen(Some(LearnerPort::Quorum)));
+        assert!(peer.is_settled(), "a server leads before its history is on disk");
+        peer.outbox.after_log(Output::Listen(Some(LearnerPort::Quorum)));
         let mut leader = Self {
-            phase: LeaderPhase::Discovery(Discovery::begin(core, now.instant + timeout)),
+            phase: LeaderPhase::Discovery(Discovery::begin(peer, now.instant + timeout)),
             learners: LearnerHandlers::new(),
             first_links: BTreeMap::new(),
             duplicates: Duplicates::new(),
-            reviewed_changes: core.members.changes,
+            reviewed_changes: peer.members.changes,
             acks: Acks::default(),
             announced: BTreeMap::new(),
             confirmation: Confirmation::default(),
             unleased: Unleased::default(),
-            ping_at: now.instant + core.heartbeat_interval(),
-            digest_polls: DigestPolls::new(core),
+            ping_at: now.instant + peer.heartbeat_interval(),
+            digest_polls: DigestPolls::new(peer),
             elected_at: now.instant,
             supporters_expected_until: now.instant + timeout,
             yielding: None,
         };
         // This server may be a quorum by itself.
-        leader.try_agree(core, now);
+        leader.try_agree(peer, now);
         leader
     }
 
@@ -186,71 +188,71 @@ impl Leader {
     }
 
     /// Whether clients may connect.
-    fn takes_clients(&self, core: &Core) -> bool {
-        self.takes_writes() && core.quorum().leader_serves
+    fn takes_clients(&self, peer: &PeerState) -> bool {
+        self.takes_writes() && peer.quorum().leader_serves
     }
 
     /// A client asks for a session.
     pub(super) fn connect(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
     ) -> Outcome {
-        let takes_clients = self.takes_clients(core) && !self.is_handing_over();
+        let takes_clients = self.takes_clients(peer) && !self.is_handing_over();
         match self.coordinator_mut() {
-            Some(coordinator) if takes_clients => coordinator.connect(core, now, connection, request),
+            Some(coordinator) if takes_clients => coordinator.connect(peer, now, connection, request),
             Some(_) | None => {
-                core.outbox.abort_client(connection);
+                peer.outbox.abort_client(connection);
                 Ok(())
             }
         }
     }
 
     /// Writes of this server's clients.
-    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) -> Outcome {
+    pub(super) fn writes(&mut self, peer: &mut PeerState, now: Now, requests: Vec<WriteRequest>) -> Outcome {
         if matches!(self.phase, LeaderPhase::Broadcast(_)) && !self.makes_txns() {
             // The writes wait for the next leader, or for this one if its hand-over fails.
-            core.clients.held.unsent.extend(requests);
+            peer.clients.held.unsent.extend(requests);
             return Ok(());
         }
         let has_sync = requests.iter().any(|request| request.op == OpCode::SYNC);
         let round = if has_sync { self.confirmation.request() } else { 0 };
         let has_reconfig = requests.iter().any(|request| request.op == OpCode::RECONFIG);
-        let followers = if has_reconfig { self.followers(core, now) } else { BTreeSet::new() };
+        let followers = if has_reconfig { self.followers(peer, now) } else { BTreeSet::new() };
         match self.coordinator_mut() {
-            Some(coordinator) => coordinator.writes(core, now, requests, &followers, round),
+            Some(coordinator) => coordinator.writes(peer, now, requests, &followers, round),
             None => {
-                core.outbox.drop_requests(&requests);
+                peer.outbox.drop_requests(&requests);
                 Ok(())
             }
         }
     }
 
     /// An operator closes a session.
-    pub(super) fn close_session(&mut self, core: &mut Core, now: Now, session: SessionId) -> Outcome {
+    pub(super) fn close_session(&mut self, peer: &mut PeerState, now: Now, session: SessionId) -> Outcome {
         let makes_txns = self.makes_txns();
         match self.coordinator_mut() {
-            Some(coordinator) if makes_txns => coordinator.close_session(core, now, session),
+            Some(coordinator) if makes_txns => coordinator.close_session(peer, now, session),
             Some(_) | None => Ok(()),
         }
     }
 
     /// Serves the held clients again, once the epoch has begun. Its history has all their writes that will ever take effect.
-    pub(super) fn resume_clients(&mut self, core: &mut Core, now: Now) -> Outcome {
+    pub(super) fn resume_clients(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
         let takes_writes = self.takes_writes();
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return Ok(()) };
         if !takes_writes {
             return Ok(());
         }
-        if !core.quorum().leader_serves {
-            core.abort_all_held();
+        if !peer.quorum().leader_serves {
+            peer.abort_all_held();
             return Ok(());
         }
-        broadcast.coordinator.take_held(core, now);
-        let writes = core.resume_clients(now);
-        self.writes(core, now, writes)
+        broadcast.coordinator.take_held(peer, now);
+        let writes = peer.resume_clients(now);
+        self.writes(peer, now, writes)
     }
 
     /// How many SYNC requests of learners wait.
@@ -260,22 +262,22 @@ impl Leader {
 
     /// The followers that have this leader's history. A server that has become an observer, and has not heard of it yet, does
     /// not count: it will connect again as an observer.
-    fn followers(&self, core: &Core, now: Now) -> BTreeSet<Sid> {
-        let timeout = core.sync_limit();
+    fn followers(&self, peer: &PeerState, now: Now) -> BTreeSet<Sid> {
+        let timeout = peer.sync_limit();
         let is_alive = |learner: &&LearnerHandler| learner.is_synced() && now.since(learner.heard_at) <= timeout;
         let followers = self.learners.values().filter(is_alive).filter_map(LearnerHandler::follower);
-        followers.filter(|sid| !core.members().is_observer(*sid)).collect()
+        followers.filter(|sid| !peer.members().is_observer(*sid)).collect()
     }
 
     /// A learner has connected.
-    pub(super) fn learner_connected(&mut self, core: &mut Core, now: Now, link: LinkId, proof: Proof) {
-        core.outbox.learner_connected(link);
+    pub(super) fn learner_connected(&mut self, peer: &mut PeerState, now: Now, link: LinkId, proof: Proof) {
+        peer.outbox.learner_connected(link);
         self.learners.insert(link, LearnerHandler::new(link, now.instant, proof));
     }
 
     /// A learner's connection is gone.
-    pub(super) fn learner_gone(&mut self, core: &mut Core, link: LinkId) {
-        let Some(learner) = remove_learner(&mut self.learners, core, link) else { return };
+    pub(super) fn learner_gone(&mut self, peer: &mut PeerState, link: LinkId) {
+        let Some(learner) = remove_learner(&mut self.learners, peer, link) else { return };
         self.duplicates.remove(&link);
         if let Some(sid) = learner.sid {
             let has_other_connection = self.learners.values().any(|other| other.sid == Some(sid) && other.is_synced());
@@ -285,36 +287,42 @@ impl Leader {
         }
         // The quorum may have needed it; or it was the last one that had to hear of the next leader.
         self.check_quorum_at_once();
-        self.report_status(core);
+        self.report_status(peer);
         // Without it, the quorum may need a learner that could wait before.
-        self.synchronise_waiting(core);
+        self.synchronise_waiting(peer);
     }
 
     /// Disconnects a learner, and logs the reason.
-    pub(super) fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
+    pub(super) fn close(&mut self, peer: &mut PeerState, link: LinkId, reason: &str) {
         if let Some(learner) = self.learners.get(&link) {
             Event::ClosedLearner { learner: learner.claimed_sid.map(|sid| sid.0), reason }.report();
-            core.outbox.close_learner(link);
-            self.learner_gone(core, link);
+            peer.outbox.close_learner(link);
+            self.learner_gone(peer, link);
         }
     }
 
-    fn reject(&mut self, core: &mut Core, rejected: impl IntoIterator<Item = Rejected>) {
+    fn reject(&mut self, peer: &mut PeerState, rejected: impl IntoIterator<Item = Rejected>) {
         for Rejected { link, reason } in rejected {
-            self.close(core, link, reason);
+            self.close(peer, link, reason);
         }
     }
 
     /// Packets from a learner.
-    pub(super) fn learner_packets(&mut self, core: &mut Core, now: Now, link: LinkId, packets: Vec<Packet>) -> Outcome {
+    pub(super) fn learner_packets(
+        &mut self,
+        peer: &mut PeerState,
+        now: Now,
+        link: LinkId,
+        packets: Vec<Packet>,
+    ) -> Outcome {
         let requests = packets.iter().filter(|packet| matches!(packet, Packet::Request(_))).count();
         if requests > 0 {
-            core.config.metrics.sample(BasicSummary::prep_processor_queue_size, requests as u64);
+            peer.config.metrics.sample(BasicSummary::prep_processor_queue_size, requests as u64);
         }
         let has_acks = packets.iter().any(|packet| matches!(packet, Packet::Ack(_)));
         if let Some(learner) = self.learners.get_mut(&link) {
             if learner.is_serving() {
-                learner.excused_until = learner.excused_until.max(Some(core.excused_until(learner.heard_at, now)));
+                learner.excused_until = learner.excused_until.max(Some(peer.excused_until(learner.heard_at, now)));
             }
             learner.heard_at = now.instant;
         }
@@ -322,37 +330,37 @@ impl Leader {
             let Some(learner) = self.learners.get_mut(&link) else { break };
             learner.note_features(&packet);
             match (learner.stage, packet) {
-                (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, now, link, info)?,
+                (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(peer, now, link, info)?,
                 (LearnerStage::EpochSent, Packet::AckEpoch { zxid, epoch }) => {
-                    self.epoch_accepted(core, now, link, StateSummary::new(epoch, zxid));
+                    self.epoch_accepted(peer, now, link, StateSummary::new(epoch, zxid));
                 }
                 (stage, Packet::Refuse(last)) if stage >= LearnerStage::EpochSent => {
-                    self.refused(core, now, link, last)
+                    self.refused(peer, now, link, last)
                 }
                 (stage, Packet::Ack(zxid)) if stage >= LearnerStage::NewLeaderSent => {
-                    self.ack(core, now, link, zxid)?
+                    self.ack(peer, now, link, zxid)?
                 }
-                (stage, packet) if stage >= LearnerStage::Synced => self.request(core, now, link, packet)?,
+                (stage, packet) if stage >= LearnerStage::Synced => self.request(peer, now, link, packet)?,
                 (stage, Packet::Pong { .. })
                     if stage > LearnerStage::EpochSent && learner.features.has_early_heartbeats() =>
                 {
-                    self.snapshot_progress(core, now, link);
+                    self.snapshot_progress(peer, now, link);
                 }
                 (_, packet) => {
                     let reason = format!("it sent an unexpected packet: {packet:?}");
-                    self.close(core, link, &reason);
+                    self.close(peer, link, &reason);
                 }
             }
         }
         // Once for all ACKs, because each commit evaluates quorums and iterates over the txns in flight.
         if has_acks {
-            self.commit(core, now);
+            self.commit(peer, now);
         }
         Ok(())
     }
 
     /// Requests that a learner sends on behalf of its clients.
-    fn request(&mut self, core: &mut Core, now: Now, link: LinkId, packet: Packet) -> Outcome {
+    fn request(&mut self, peer: &mut PeerState, now: Now, link: LinkId, packet: Packet) -> Outcome {
         // During a hand-over, whatever could cause a txn waits.
         if matches!(packet, Packet::Request(_) | Packet::Revalidate { .. })
             && let Some(pause) = self.pause_mut()
@@ -361,22 +369,22 @@ impl Leader {
             return Ok(());
         }
         match packet {
-            Packet::Request(_) if core.stopping || !self.takes_writes() => {}
-            Packet::Request(request) => self.forwarded_request(core, now, link, &request)?,
-            Packet::Heartbeat(_) => self.send_confirmed(core, link, packet),
-            Packet::LastWrites => core.outbox.send_to_learner(link, &packet),
-            Packet::DataLimits(limits) => self.share_data_limits(core, link, &limits),
-            Packet::Unleased(observers) => self.note_relayed(core, now, &observers),
-            Packet::Cards(cards) => self.share_cards(core, link, &cards),
-            Packet::Move(MoveMessage::Request(request)) => self.move_asked(core, now, request, Some(link)),
-            Packet::Digest(message) => self.digest_message(core, now, link, message)?,
+            Packet::Request(_) if peer.stopping || !self.takes_writes() => {}
+            Packet::Request(request) => self.forwarded_request(peer, now, link, &request)?,
+            Packet::Heartbeat(_) => self.send_confirmed(peer, link, packet),
+            Packet::LastWrites => peer.outbox.send_to_learner(link, &packet),
+            Packet::DataLimits(limits) => self.share_data_limits(peer, link, &limits),
+            Packet::Unleased(observers) => self.note_relayed(peer, now, &observers),
+            Packet::Cards(cards) => self.share_cards(peer, link, &cards),
+            Packet::Move(MoveMessage::Request(request)) => self.move_asked(peer, now, request, Some(link)),
+            Packet::Digest(message) => self.digest_message(peer, now, link, message)?,
             Packet::Pong { zxid, sessions } => {
                 self.ping_answered(link, zxid);
-                self.sessions_heard(core, now, link, &sessions);
+                self.sessions_heard(peer, now, link, &sessions);
             }
             // The session may have been created by a request that was deferred, and that this leader has dropped.
             Packet::Revalidate { .. } if self.is_handing_over() => {}
-            Packet::Revalidate { session, timeout } => self.revalidate(core, now, link, session, timeout)?,
+            Packet::Revalidate { session, timeout } => self.revalidate(peer, now, link, session, timeout)?,
             // Unknown kinds are ignored once the handshake is over (zab.md 1).
             other => debug!(?link, ?other, "ignored"),
         }
@@ -384,15 +392,15 @@ impl Leader {
     }
 
     /// REQUEST: a write, a sync or a new session of a learner's client.
-    fn forwarded_request(&mut self, core: &mut Core, now: Now, link: LinkId, request: &LearnerRequest) -> Outcome {
+    fn forwarded_request(&mut self, peer: &mut PeerState, now: Now, link: LinkId, request: &LearnerRequest) -> Outcome {
         let is_reconfig = request.op == OpCode::RECONFIG;
-        let followers = if is_reconfig { self.followers(core, now) } else { BTreeSet::new() };
+        let followers = if is_reconfig { self.followers(peer, now) } else { BTreeSet::new() };
         let owner = self.owner(link);
         if let Some(coordinator) = self.coordinator_mut() {
-            coordinator.learner_request(core, now, owner, request, &followers)?;
+            coordinator.learner_request(peer, now, owner, request, &followers)?;
         }
         if request.op == OpCode::SYNC {
-            self.sync(core, link);
+            self.sync(peer, link);
         } else if request.op == OpCode::CREATE_SESSION {
             self.note_served(now, link, request.session);
         }
@@ -402,7 +410,7 @@ impl Leader {
     /// REVALIDATE: a client has reconnected at a learner, which asks whether its session is still alive.
     fn revalidate(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         link: LinkId,
         session: SessionId,
@@ -414,15 +422,15 @@ impl Leader {
         let is_apache = self.learners.get(&link).is_some_and(|learner| !learner.features.is_zkd());
         let Some(coordinator) = self.coordinator_mut() else { return Ok(()) };
         // The response waits for the commit of the barrier (C7), and an idle ensemble would never propose that zxid.
-        if takes_writes && core.log.last < barrier {
-            coordinator.propose_nothing(core, now)?;
+        if takes_writes && peer.log.last < barrier {
+            coordinator.propose_nothing(peer, now)?;
         }
-        core.config.metrics.count(Counter::revalidate_count, 1);
-        let valid = coordinator.revalidate(core, now, owner, session, timeout);
+        peer.config.metrics.count(Counter::revalidate_count, 1);
+        let valid = coordinator.revalidate(peer, now, owner, session, timeout);
         if valid && takes_writes && is_apache {
-            coordinator.claim_for_learner(core, now, session)?;
+            coordinator.claim_for_learner(peer, now, session)?;
         }
-        self.send_confirmed(core, link, Packet::Revalidated { session, valid });
+        self.send_confirmed(peer, link, Packet::Revalidated { session, valid });
         Ok(())
     }
 
@@ -436,37 +444,37 @@ impl Leader {
     }
 
     /// A learner has told the limits on the tree's size that it knows. It is the authority only for its own.
-    fn share_data_limits(&mut self, core: &mut Core, link: LinkId, limits: &[(Sid, u64)]) {
+    fn share_data_limits(&mut self, peer: &mut PeerState, link: LinkId, limits: &[(Sid, u64)]) {
         let Some(learner) = self.learners.get(&link) else { return };
-        core.learn_data_limits(&self.credible(core, link, limits), |sid| learner.sid == Some(sid));
-        self.send_to_all(core, Core::data_limits);
+        peer.learn_data_limits(&self.credible(peer, link, limits), |sid| learner.sid == Some(sid));
+        self.send_to_all(peer, PeerState::data_limits);
     }
 
     /// A learner has told the cards that it knows. It is the authority only for the first: its own, or that of an observer
     /// that learns from it.
-    fn share_cards(&mut self, core: &mut Core, link: LinkId, cards: &[(Sid, MemberCard)]) {
-        let cards = self.credible(core, link, cards);
+    fn share_cards(&mut self, peer: &mut PeerState, link: LinkId, cards: &[(Sid, MemberCard)]) {
+        let cards = self.credible(peer, link, cards);
         if let Some((sender, _)) = cards.first() {
             self.unleased.connected(*sender);
         }
-        if core.learn_cards(&cards, CardSource::Learner) {
-            self.send_to_all(core, Core::known_cards);
-        } else if let Some(all) = core.known_cards() {
+        if peer.learn_cards(&cards, CardSource::Learner) {
+            self.send_to_all(peer, PeerState::known_cards);
+        } else if let Some(all) = peer.known_cards() {
             // The others know all this already, but a learner that has just joined may not.
-            core.outbox.send_to_learner(link, &all);
+            peer.outbox.send_to_learner(link, &all);
         }
     }
 
     /// Whether a learner is in one of this leader's configurations. As in Apache, others may follow too.
-    pub(super) fn is_member(&self, core: &Core, link: LinkId) -> bool {
+    pub(super) fn is_member(&self, peer: &PeerState, link: LinkId) -> bool {
         let Some(sid) = self.learners.get(&link).and_then(|learner| learner.sid) else { return false };
-        core.membership().configurations().any(|members| members.server(sid).is_some())
+        peer.membership().configurations().any(|members| members.server(sid).is_some())
     }
 
     /// The entries of a learner's report that this leader believes. A learner that is not a member may report only on itself.
-    fn credible<T: Clone>(&self, core: &Core, link: LinkId, told: &[(Sid, T)]) -> Vec<(Sid, T)> {
+    fn credible<T: Clone>(&self, peer: &PeerState, link: LinkId, told: &[(Sid, T)]) -> Vec<(Sid, T)> {
         let mut told = told.to_vec();
-        if !self.is_member(core, link) {
+        if !self.is_member(peer, link) {
             let own = self.learners.get(&link).and_then(|learner| learner.sid);
             told.retain(|(sid, _)| Some(*sid) == own);
         }
@@ -474,94 +482,94 @@ impl Leader {
     }
 
     /// Tells the learners all cards, or all limits on the tree's size.
-    pub(super) fn send_to_all(&self, core: &mut Core, known: fn(&Core) -> Option<Packet>) {
-        if let Some(all) = known(core) {
-            send_cards(&self.learners, &mut core.outbox, &all);
+    pub(super) fn send_to_all(&self, peer: &mut PeerState, known: fn(&PeerState) -> Option<Packet>) {
+        if let Some(all) = known(peer) {
+            send_cards(&self.learners, &mut peer.outbox, &all);
         }
     }
 
     /// A learner has received more of its snapshot, or is storing it. If a quorum needs that learner, the quorum gets more time.
-    pub(super) fn snapshot_progress(&mut self, core: &Core, now: Now, link: LinkId) {
+    pub(super) fn snapshot_progress(&mut self, peer: &PeerState, now: Now, link: LinkId) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         if learner.is_synced() {
             return;
         }
         learner.heard_at = now.instant;
         if let LeaderPhase::Establishment(establishment) = &mut self.phase
-            && learner.follower().is_some_and(|sid| core.membership().is_voter(sid))
+            && learner.follower().is_some_and(|sid| peer.membership().is_voter(sid))
         {
-            establishment.extend(core, now);
+            establishment.extend(peer, now);
         }
     }
 
     /// Synchronises the learners that wait for it, as far as that is possible now.
-    fn synchronise_waiting(&mut self, core: &mut Core) {
+    fn synchronise_waiting(&mut self, peer: &mut PeerState) {
         // NEWLEADER is followed by everything in flight: that must not be proposed to the same learner again.
-        self.send_proposals(core);
+        self.send_proposals(peer);
         if let Some(epoch) = self.phase.learners_epoch() {
-            let rejected = synchronise_waiting(&mut self.learners, core, epoch);
-            self.reject(core, rejected);
+            let rejected = synchronise_waiting(&mut self.learners, peer, epoch);
+            self.reject(peer, rejected);
         }
     }
 
     /// The log on disk was read for a learner.
-    pub(super) fn log_read(&mut self, core: &mut Core, link: LinkId, txns: Option<Vec<LoggedTxn>>) {
-        self.send_proposals(core);
+    pub(super) fn log_read(&mut self, peer: &mut PeerState, link: LinkId, txns: Option<Vec<LoggedTxn>>) {
+        self.send_proposals(peer);
         if let Some(epoch) = self.phase.learners_epoch() {
-            let rejected = log_read(&mut self.learners, core, link, txns, epoch);
-            self.reject(core, rejected);
+            let rejected = log_read(&mut self.learners, peer, link, txns, epoch);
+            self.reject(peer, rejected);
         }
     }
 
     /// Reports this leader and its learners, once it serves.
-    fn report_status(&self, core: &mut Core) {
+    fn report_status(&self, peer: &mut PeerState) {
         let LeaderPhase::Broadcast(broadcast) = &self.phase else { return };
-        core.report_status(RoleStatus {
+        peer.report_status(RoleStatus {
             mode: Mode::Leader,
-            serves: self.takes_clients(core),
+            serves: self.takes_clients(peer),
             epoch: broadcast.epoch.number,
-            leader: Some(core.me()),
-            elected: Some(core.me()),
-            learners: learner_statuses(&self.learners, core.membership()),
+            leader: Some(peer.me()),
+            elected: Some(peer.me()),
+            learners: learner_statuses(&self.learners, peer.membership()),
             since: broadcast.epoch.zxid(),
             serving_since: broadcast.since,
             ..RoleStatus::default()
         });
     }
 
-    pub(super) fn tick(&mut self, core: &mut Core, now: Now) -> Outcome {
-        self.end_overdue_pause(core, now)?;
+    pub(super) fn tick(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
+        self.end_overdue_pause(peer, now)?;
         if !self.is_handing_over()
             && let LeaderPhase::Broadcast(broadcast) = &mut self.phase
         {
-            broadcast.coordinator.tick(core, now, |session| self.unleased.may_expire(session))?;
+            broadcast.coordinator.tick(peer, now, |session| self.unleased.may_expire(session))?;
         }
-        self.admit_duplicates(core, now)?;
+        self.admit_duplicates(peer, now)?;
         if let Some(PhaseTimeout { until, awaited }) = self.timeout()
             && now.instant >= until
         {
             return Err(Leave::because(format!("this leader timed out waiting for {awaited}")));
         }
         if now.instant >= self.ping_at {
-            self.heartbeat(core, now)?;
+            self.heartbeat(peer, now)?;
         }
-        self.commit_alone(core, now);
-        self.check_quorum(core, now)
+        self.commit_alone(peer, now);
+        self.check_quorum(peer, now)
     }
 
     /// Does what is due once in each heartbeat interval.
-    fn heartbeat(&mut self, core: &mut Core, now: Now) -> Outcome {
-        self.ping_at = now.instant + core.heartbeat_interval();
-        self.update_unleased(core, now);
-        self.report_unheard(core, now);
-        self.check_disk(core, now)?;
-        self.give_up_reading(core, now);
-        self.excuse_common_stall(core, now);
-        self.ping(core, now);
-        self.digest_polls.check_own(core, now);
-        self.check_silence(core, now)?;
-        core.abort_if_lease_ends(now);
-        self.consider_moving(core, now);
+    fn heartbeat(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
+        self.ping_at = now.instant + peer.heartbeat_interval();
+        self.update_unleased(peer, now);
+        self.report_unheard(peer, now);
+        self.check_disk(peer, now)?;
+        self.give_up_reading(peer, now);
+        self.excuse_common_stall(peer, now);
+        self.ping(peer, now);
+        self.digest_polls.check_own(peer, now);
+        self.check_silence(peer, now)?;
+        peer.abort_if_lease_ends(now);
+        self.consider_moving(peer, now);
         Ok(())
     }
 
@@ -579,15 +587,15 @@ impl Leader {
     }
 
     /// Pings learners, and disconnects those that are silent or do not acknowledge.
-    fn ping(&mut self, core: &mut Core, now: Now) {
-        let last_proposal = if self.broadcast().is_some() { Some(core.log.last) } else { None };
+    fn ping(&mut self, peer: &mut PeerState, now: Now) {
+        let last_proposal = if self.broadcast().is_some() { Some(peer.log.last) } else { None };
         // The next leader relies on this limit, however long this server has been stopped (C7).
         let began_at = self.broadcast().map_or(now.instant, |broadcast| broadcast.since);
-        let confirmed_at = core.database.read().confirmed_at();
-        let is_unconfirmed = confirmed_at.is_some_and(|at| now.since(at.max(began_at)) > core.sync_limit());
+        let confirmed_at = peer.database.read().confirmed_at();
+        let is_unconfirmed = confirmed_at.is_some_and(|at| now.since(at.max(began_at)) > peer.sync_limit());
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {
-            if let Some(reason) = learner.why_late(core, now.instant) {
+            if let Some(reason) = learner.why_late(peer, now.instant) {
                 late.push(Rejected { link: *link, reason });
             } else if is_unconfirmed && learner.is_serving() && !learner.features.has_leases() {
                 let reason = "it has no leases, and no quorum has confirmed this leader for syncLimit";
@@ -595,26 +603,26 @@ impl Leader {
             }
             learner.note_missing_ack(now.instant, last_proposal);
             if learner.is_forwarded_to() && learner.is_observer() {
-                core.outbox.send_to_learner(*link, &self.confirmation.ping());
+                peer.outbox.send_to_learner(*link, &self.confirmation.ping());
             }
             // A learner with a duplicate `myid` is not admitted yet, so its handler does not know its features.
             let features = self.duplicates.get(link).map_or(learner.features, |duplicate| duplicate.info.features);
             if !learner.is_forwarded_to() && features.has_early_heartbeats() {
-                core.outbox.send_to_learner(*link, &Packet::Ping(Zxid::ZERO));
+                peer.outbox.send_to_learner(*link, &Packet::Ping(Zxid::ZERO));
             }
         }
         // Followers get their PINGs with the next round, which begins at the end of this input.
         self.confirmation.request();
-        self.reject(core, late);
+        self.reject(peer, late);
     }
 
     /// When [`Leader::tick`] is due.
-    pub(super) fn next_deadline(&self, core: &Core) -> Instant {
-        if self.can_admit_duplicate(core) {
+    pub(super) fn next_deadline(&self, peer: &PeerState) -> Instant {
+        if self.can_admit_duplicate(peer) {
             return Instant::ORIGIN;
         }
         let phase_due = match self.broadcast() {
-            Some(broadcast) => Some(broadcast.next_deadline(core)),
+            Some(broadcast) => Some(broadcast.next_deadline(peer)),
             None => self.timeout().map(|timeout| timeout.until),
         };
         let due = earliest(self.ping_at, phase_due);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::core::{Core, HeldSession, ServiceMode, Upstream};
 use super::local_sessions::LocalSessions;
+use super::state::{HeldSession, PeerState, ServiceMode, Upstream};
 use crate::database::pipeline::{
     ClientConnection, Origin, SessionRequest, SyncRequest, WriteRequest, makes_ephemeral, multi_result_ops,
     refuse_unsafe_for_apache,
@@ -87,30 +87,30 @@ impl GlobalSession {
 
 impl Clients {
     /// No clients yet.
-    pub(super) fn new(core: &mut Core, upstream: Upstream) -> Self {
+    pub(super) fn new(peer: &mut PeerState, upstream: Upstream) -> Self {
         Self {
             upstream,
             probe_at: None,
             probe_answered_at: None,
             known: BTreeMap::new(),
             departed: Vec::new(),
-            local: core.take_local_sessions(),
+            local: peer.take_local_sessions(),
             returning: BTreeMap::new(),
         }
     }
 
     /// Takes over the held connections, if no earlier link can still deliver their writes. That renews no session: the leader is
     /// told only of activity that it may have missed, and of timeouts that it does not know.
-    pub(super) fn take_held(&mut self, core: &mut Core) {
-        let held = &core.clients.held;
-        let is_new_epoch = held.epoch != core.role_status.epoch;
+    pub(super) fn take_held(&mut self, peer: &mut PeerState) {
+        let held = &peer.clients.held;
+        let is_new_epoch = held.epoch != peer.role_status.epoch;
         let reported_at = held.reported_at;
         // A leader with leases ignores a learner's earlier link once it has admitted the next one.
         let is_direct_as_before = held.upstream == Upstream::Leader && self.upstream == Upstream::Leader;
         if !is_new_epoch && !is_direct_as_before {
-            core.abort_all_held();
+            peer.abort_all_held();
         }
-        for HeldSession { session, connection, timeout, logged_timeout, heartbeat } in core.held_sessions() {
+        for HeldSession { session, connection, timeout, logged_timeout, heartbeat } in peer.held_sessions() {
             let leader_lacks_timeout = is_new_epoch && timeout > logged_timeout;
             // The last leader has heard of the activity before `reported_at`, but not of that in the same millisecond.
             let reported_until = if leader_lacks_timeout { Instant::ORIGIN } else { reported_at - Millis(1) };
@@ -120,25 +120,25 @@ impl Clients {
 
     /// Finds out whether a leader without leases has received everything so far, and has expired no session unnoticed: its own
     /// packets do not show that. It responds to a sync when it has committed all that it had proposed.
-    pub(super) fn probe(&mut self, core: &mut Core, now: Now) {
-        if self.known.is_empty() || !core.quorum().keeps_connections {
+    pub(super) fn probe(&mut self, peer: &mut PeerState, now: Now) {
+        if self.known.is_empty() || !peer.quorum().keeps_connections {
             // No connection would be held, so there is nothing to find out.
             self.upstream = Upstream::WithoutLeases { reached_at: now.instant };
             self.probe_answered_at = Some(now.instant);
         } else if self.probe_at.is_none_or(|at| now.instant >= at) {
-            self.probe_at = Some(now.instant + core.config.settings.tick() / 4);
-            core.outbox.send_to_leader(&Packet::Request(LearnerRequest::probe()));
-            core.clients.forwarded.push_probe(now.instant);
+            self.probe_at = Some(now.instant + peer.config.settings.tick() / 4);
+            peer.outbox.send_to_leader(&Packet::Request(LearnerRequest::probe()));
+            peer.clients.forwarded.push_probe(now.instant);
         }
     }
 
     /// The leader responds to the probe of `sent_at`. After a silence it may have expired sessions and not proposed that yet, so
     /// a probe counts only if it was sent soon after a response.
-    pub(super) fn probe_answered(&mut self, core: &Core, now: Now, sent_at: Instant) {
+    pub(super) fn probe_answered(&mut self, peer: &PeerState, now: Now, sent_at: Instant) {
         let previous_at = self.probe_answered_at.replace(now.instant).unwrap_or(Instant::ORIGIN);
         if let Upstream::WithoutLeases { reached_at } = &mut self.upstream
             && sent_at >= previous_at
-            && now.since(previous_at) <= core.config.settings.tick()
+            && now.since(previous_at) <= peer.config.settings.tick()
         {
             *reached_at = sent_at.max(*reached_at);
         }
@@ -146,7 +146,7 @@ impl Clients {
 
     /// Takes the sessions that have been active since the last call. A connection that was silent for too long is
     /// closed: its client has gone to another server (client-protocol.md 3.6).
-    pub(super) fn take_active_sessions(&mut self, core: &mut Core, now: Now) -> Vec<(SessionId, SessionTimeout)> {
+    pub(super) fn take_active_sessions(&mut self, peer: &mut PeerState, now: Now) -> Vec<(SessionId, SessionTimeout)> {
         let mut heard = std::mem::take(&mut self.departed);
         self.known.retain(|id, session| {
             if session.note_reported(session.heartbeat.poll(now.instant)) {
@@ -154,7 +154,7 @@ impl Clients {
             }
             let is_silent = session.is_silent(now);
             if is_silent {
-                core.abort_connection(session.connection);
+                peer.abort_connection(session.connection);
             }
             !is_silent
         });
@@ -162,10 +162,10 @@ impl Clients {
     }
 
     /// These sessions have ended: closes their connections.
-    pub(super) fn ended(&mut self, core: &mut Core, ended: &[SessionId]) {
+    pub(super) fn ended(&mut self, peer: &mut PeerState, ended: &[SessionId]) {
         for session in ended {
             if let Some(known) = self.known.remove(session) {
-                core.close_connection(known.connection);
+                peer.close_connection(known.connection);
             }
         }
     }
@@ -173,37 +173,37 @@ impl Clients {
     /// A client asks for a session. Returns true if the leader has to say first whether its old session is valid.
     pub(super) fn connect(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
     ) -> bool {
-        let timeout = core.config.session_timeouts().negotiate(request.timeout_ms);
+        let timeout = peer.config.session_timeouts().negotiate(request.timeout_ms);
         let read_only = ServiceMode::ReadWrite.flag_for(request);
         if request.session == SessionId::NONE {
             match &mut self.local {
-                Some(local) => local.create(core, now, connection, request),
-                None => self.create_session(core, now, connection, timeout, read_only),
+                Some(local) => local.create(peer, now, connection, request),
+                None => self.create_session(peer, now, connection, timeout, read_only),
             }
             return false;
         }
         if let Some(local) = &mut self.local
-            && local.reattach(core, now, connection, request)
+            && local.reattach(peer, now, connection, request)
         {
             return false;
         }
         let session = request.session;
-        core.config.metrics.count(Counter::connection_revalidate_count, 1);
+        peer.config.metrics.count(Counter::connection_revalidate_count, 1);
         // The old connection is closed before the password is checked (CL-10).
-        core.clients.warn_of_takeover(session, self.known.get(&session).map(|known| known.connection), connection);
-        self.close_old(core, session);
-        if !core.has_password(request) {
-            core.outbox.refuse_client(connection, read_only);
+        peer.clients.warn_of_takeover(session, self.known.get(&session).map(|known| known.connection), connection);
+        self.close_old(peer, session);
+        if !peer.has_password(request) {
+            peer.outbox.refuse_client(connection, read_only);
             return false;
         }
-        core.clients.connections.insert(Arc::clone(connection));
+        peer.clients.connections.insert(Arc::clone(connection));
         let place = ClientPlace::Here { connection: Arc::clone(connection), read_only };
-        self.ask(core, now, session, timeout, place);
+        self.ask(peer, now, session, timeout, place);
         true
     }
 
@@ -211,51 +211,51 @@ impl Clients {
     /// client had a connection here, that is closed: requests that still come on it would be too late.
     pub(super) fn observer_asks(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         link: LinkId,
         session: SessionId,
         timeout: SessionTimeout,
     ) {
-        self.close_old(core, session);
-        self.ask(core, now, session, timeout, ClientPlace::AtObserver(link));
+        self.close_old(peer, session);
+        self.ask(peer, now, session, timeout, ClientPlace::AtObserver(link));
     }
 
     /// Closes the connections that have this session, or have asked for it.
-    pub(super) fn close_old(&mut self, core: &mut Core, session: SessionId) {
+    pub(super) fn close_old(&mut self, peer: &mut PeerState, session: SessionId) {
         if let Some(known) = self.known.remove(&session) {
-            core.abort_connection(known.connection);
+            peer.abort_connection(known.connection);
         }
-        core.abort_held(session);
+        peer.abort_held(session);
         let Some(returning) = self.returning.get(&session) else { return };
         for client in returning {
             if let ClientPlace::Here { connection, .. } = &client.place {
-                core.abort_connection(connection.id);
+                peer.abort_connection(connection.id);
             }
         }
     }
 
     /// Asks the leader whether a session is valid.
-    fn ask(&mut self, core: &mut Core, now: Now, session: SessionId, timeout: SessionTimeout, place: ClientPlace) {
-        core.outbox.send_to_leader(&Packet::Revalidate { session, timeout });
+    fn ask(&mut self, peer: &mut PeerState, now: Now, session: SessionId, timeout: SessionTimeout, place: ClientPlace) {
+        peer.outbox.send_to_leader(&Packet::Revalidate { session, timeout });
         self.returning.entry(session).or_default().push_back(Returning { timeout, asked_at: now.instant, place });
     }
 
     fn create_session(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         connection: &Arc<ClientConnection>,
         timeout: SessionTimeout,
         read_only: Option<bool>,
     ) {
-        let session = core.new_session(|id| self.known.contains_key(&id));
+        let session = peer.new_session(|id| self.known.contains_key(&id));
         let heartbeat = self.admit(now, session, connection.id, timeout);
         heartbeat.grant_lease(now.instant, timeout);
-        core.clients.connections.insert(Arc::clone(connection));
+        peer.clients.connections.insert(Arc::clone(connection));
         let connection = Arc::clone(connection);
         let origin = Origin::Connect { connection, session, timeout, heartbeat, read_only, asked_at: now.instant };
-        forward_session(core, session, timeout, origin);
+        forward_session(peer, session, timeout, origin);
     }
 
     fn admit(
@@ -274,7 +274,13 @@ impl Clients {
     }
 
     /// The leader says whether a session is valid. If an observer had asked, returns its connection.
-    pub(super) fn revalidated(&mut self, core: &mut Core, now: Now, session: SessionId, valid: bool) -> Option<LinkId> {
+    pub(super) fn revalidated(
+        &mut self,
+        peer: &mut PeerState,
+        now: Now,
+        session: SessionId,
+        valid: bool,
+    ) -> Option<LinkId> {
         let asked = self.returning.get_mut(&session)?;
         let Returning { timeout, asked_at, place } = asked.pop_front()?;
         if asked.is_empty() {
@@ -285,68 +291,68 @@ impl Clients {
             ClientPlace::AtObserver(link) => {
                 // The client connected here briefly after it had connected there.
                 if valid && let Some(old) = self.known.remove(&session) {
-                    core.abort_connection(old.connection);
+                    peer.abort_connection(old.connection);
                 }
                 return Some(link);
             }
         };
         // The connection may have been closed while the leader was asked.
-        if !core.clients.connections.contains(connection.id) {
+        if !peer.clients.connections.contains(connection.id) {
             return None;
         }
         if valid {
             let heartbeat = self.admit(now, session, connection.id, timeout);
-            core.grant_lease(session, timeout, &heartbeat, asked_at);
+            peer.grant_lease(session, timeout, &heartbeat, asked_at);
             // A leader without leases would make all syncs wait for the claim, and no write is sent again after it anyway.
             if !matches!(self.upstream, Upstream::WithoutLeases { .. }) {
-                claim_and_wait(core, session, &connection);
+                claim_and_wait(peer, session, &connection);
             }
-            core.open_connection(&connection, session, timeout, heartbeat, read_only);
+            peer.open_connection(&connection, session, timeout, heartbeat, read_only);
         } else {
-            core.clients.connections.remove(connection.id);
-            core.outbox.refuse_client(&connection, read_only);
+            peer.clients.connections.remove(connection.id);
+            peer.outbox.refuse_client(&connection, read_only);
         }
         None
     }
 
     /// Forwards a client's write to the leader, or responds to it locally.
-    pub(super) fn write(&mut self, core: &mut Core, now: Now, request: WriteRequest) {
+    pub(super) fn write(&mut self, peer: &mut PeerState, now: Now, request: WriteRequest) {
         let WriteRequest { session, xid, op, .. } = request;
         let connection = request.connection.id;
         let is_local = self.local.as_ref().is_some_and(|local| local.is_here(session, connection));
         if !is_local && self.known.get(&session).is_none_or(|known| known.connection != connection) {
             // The session has ended, or has moved to another connection.
-            core.outbox.drop_request(&request.connection);
+            peer.outbox.drop_request(&request.connection);
             return;
         }
-        if !core.database.read().leader_knows_clickhouse() && needs_clickhouse_leader(op, &request.body) {
+        if !peer.database.read().leader_knows_clickhouse() && needs_clickhouse_leader(op, &request.body) {
             // The client has connected under another leader. Once it reconnects, it is told what this leader can do.
-            core.outbox.drop_request(&request.connection);
+            peer.outbox.drop_request(&request.connection);
             return;
         }
         let result_ops = multi_result_ops(op, &request.body);
-        let local_answer = if is_local { self.answer_local(core, now, &request) } else { None };
+        let local_answer = if is_local { self.answer_local(peer, now, &request) } else { None };
         if let Some(error) = local_answer.or_else(|| refuse_unsafe_for_apache(op, &request.body)) {
             let origin = Origin::Request { request, result_ops };
-            core.clients.forwarded.answer(error, origin, &core.database.read(), now, &mut core.outbox.wake);
+            peer.clients.forwarded.answer(error, origin, &peer.database.read(), now, &mut peer.outbox.wake);
             return;
         }
-        claim(core, session, &request.connection);
-        core.outbox.forward_to_leader(&request);
+        claim(peer, session, &request.connection);
+        peer.outbox.forward_to_leader(&request);
         if op == OpCode::SYNC
             && let Ok((_, Request::Sync(path))) = Request::decode(op, &request.body)
         {
             let path = path.map(std::borrow::Cow::into_owned);
-            core.clients.forwarded.push_sync(SyncRequest { origin: Origin::of(request), path });
+            peer.clients.forwarded.push_sync(SyncRequest { origin: Origin::of(request), path });
         } else {
-            let last = last_proposal(core);
-            core.clients.forwarded.push(session, xid, last, Origin::Request { request, result_ops });
+            let last = last_proposal(peer);
+            peer.clients.forwarded.push(session, xid, last, Origin::Request { request, result_ops });
         }
     }
 
     /// Responds to a request of a local session if it does not need the leader. If the session is about to create an ephemeral,
     /// it becomes a global one first, so that the leader knows it.
-    fn answer_local(&mut self, core: &mut Core, now: Now, request: &WriteRequest) -> Option<ErrorCode> {
+    fn answer_local(&mut self, peer: &mut PeerState, now: Now, request: &WriteRequest) -> Option<ErrorCode> {
         let WriteRequest { session, op, ref body, .. } = *request;
         let local = self.local.as_mut()?;
         if op == OpCode::CLOSE_SESSION {
@@ -354,7 +360,7 @@ impl Clients {
             return Some(ErrorCode::OK);
         }
         // Without upgrading, the leader refuses the request.
-        if !core.quorum().local_sessions_upgrade || !makes_ephemeral(op, body) {
+        if !peer.quorum().local_sessions_upgrade || !makes_ephemeral(op, body) {
             return None;
         }
         let Session { timeout, heartbeat, owner, .. } = local.remove(session)?;
@@ -363,19 +369,19 @@ impl Clients {
             self.known
                 .insert(session, GlobalSession { connection, timeout, heartbeat, reported_until: Instant::ORIGIN });
         }
-        forward_session(core, session, timeout, Origin::NoClientRecorded);
+        forward_session(peer, session, timeout, Origin::NoClientRecorded);
         None
     }
 
     /// An operator closes a session. For a global one the leader gets the request that its client would send, with the cxid of
     /// an expiry. No client waits for that txn, so it has no place among the forwarded requests.
-    pub(super) fn close_session(&mut self, core: &mut Core, session: SessionId) {
+    pub(super) fn close_session(&mut self, peer: &mut PeerState, session: SessionId) {
         if let Some(local) = &mut self.local
-            && local.close(core, session)
+            && local.close(peer, session)
         {
             return;
         }
-        if core.database.read().sessions().contains_key(&session) {
+        if peer.database.read().sessions().contains_key(&session) {
             let request = LearnerRequest {
                 session,
                 cxid: 0,
@@ -383,7 +389,7 @@ impl Clients {
                 body: Bytes::new(),
                 identities: Some(Vec::new()),
             };
-            core.outbox.send_to_leader(&Packet::Request(request));
+            peer.outbox.send_to_leader(&Packet::Request(request));
         }
     }
 
@@ -398,52 +404,52 @@ impl Clients {
     }
 
     /// Ends the local sessions that have expired.
-    pub(super) fn tick(&mut self, core: &mut Core, now: Now) {
+    pub(super) fn tick(&mut self, peer: &mut PeerState, now: Now) {
         if let Some(local) = &mut self.local {
-            local.expire(core, now);
+            local.expire(peer, now);
         }
     }
 
     /// When [`Clients::tick`] is due.
-    pub(super) fn next_deadline(&self, core: &Core) -> Option<Instant> {
-        self.local.as_ref().and_then(|local| local.next_deadline(core))
+    pub(super) fn next_deadline(&self, peer: &PeerState) -> Option<Instant> {
+        self.local.as_ref().and_then(|local| local.next_deadline(peer))
     }
 }
 
 /// The leader's last proposal that has arrived here, or the beginning of its epoch.
-fn last_proposal(core: &Core) -> Zxid {
-    core.log.last.max(Zxid::new(core.role_status.epoch, 0))
+fn last_proposal(peer: &PeerState) -> Zxid {
+    peer.log.last.max(Zxid::new(peer.role_status.epoch, 0))
 }
 
 /// Has the leader log that the client has reconnected. Its requests wait for that (rule C2 of docs/replication.md).
-fn claim_and_wait(core: &mut Core, session: SessionId, connection: &Arc<ClientConnection>) {
+fn claim_and_wait(peer: &mut PeerState, session: SessionId, connection: &Arc<ClientConnection>) {
     if connection.take_claim() {
-        let cxid = core.claim_cxid();
+        let cxid = peer.claim_cxid();
         connection.await_claim();
-        core.outbox.send_to_leader(&Packet::Request(LearnerRequest::awaited_claim(session, cxid)));
-        core.clients.forwarded.push_awaited_claim(session, cxid, Arc::clone(connection));
+        peer.outbox.send_to_leader(&Packet::Request(LearnerRequest::awaited_claim(session, cxid)));
+        peer.clients.forwarded.push_awaited_claim(session, cxid, Arc::clone(connection));
     }
 }
 
 /// Sends a claim ahead of a connection's first write or sync, if it has made none yet: its session is local, or the leader
 /// grants no leases.
-fn claim(core: &mut Core, session: SessionId, connection: &Arc<ClientConnection>) {
+fn claim(peer: &mut PeerState, session: SessionId, connection: &Arc<ClientConnection>) {
     if connection.take_claim() {
-        let cxid = core.claim_cxid();
-        let last = last_proposal(core);
-        core.outbox.send_to_leader(&Packet::Request(LearnerRequest::failing(session, cxid)));
-        core.clients.forwarded.push(session, cxid, last, Origin::Claim(Arc::clone(connection)));
+        let cxid = peer.claim_cxid();
+        let last = last_proposal(peer);
+        peer.outbox.send_to_leader(&Packet::Request(LearnerRequest::failing(session, cxid)));
+        peer.clients.forwarded.push(session, cxid, last, Origin::Claim(Arc::clone(connection)));
     }
 }
 
 /// Asks the leader to create a session.
-fn forward_session(core: &mut Core, session: SessionId, timeout: SessionTimeout, origin: Origin) {
-    let last = last_proposal(core);
-    core.clients.forwarded.push(session, 0, last, origin);
+fn forward_session(peer: &mut PeerState, session: SessionId, timeout: SessionTimeout, origin: Origin) {
+    let last = last_proposal(peer);
+    peer.clients.forwarded.push(session, 0, last, origin);
     let mut body = Vec::with_capacity(4);
     body.int(timeout.0);
     let op = OpCode::CREATE_SESSION;
-    core.outbox.send_to_leader(&Packet::Request(LearnerRequest {
+    peer.outbox.send_to_leader(&Packet::Request(LearnerRequest {
         session,
         cxid: 0,
         op,

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::core::Core;
 use super::learner_sync::SyncMethod;
 use super::outbox::Outbox;
 use super::role_status::LearnerStatus;
+use super::state::PeerState;
 use crate::events::Event;
 use crate::replication::zab::{DigestMessage, LearnerInfo, Membership, Packet, PeerFeatures, Proof, Standing};
 use crate::time::{Instant, Millis, Now};
@@ -56,7 +56,7 @@ pub(super) struct LearnerHandler {
     pub(super) has_configured_address: bool,
     /// When its last packet came.
     pub(super) heard_at: Instant,
-    /// Until when its silence is no sign of failure. See [`Core::excused_until`].
+    /// Until when its silence is no sign of failure. See [`PeerState::excused_until`].
     pub(super) excused_until: Option<Instant>,
     /// The last txn that it has acknowledged.
     pub(super) acked: Zxid,
@@ -160,24 +160,24 @@ impl LearnerHandler {
     }
 
     /// Sends UNLEASED, if it understands that.
-    pub(super) fn send_unleased(&self, core: &mut Core) {
+    pub(super) fn send_unleased(&self, peer: &mut PeerState) {
         if !self.features.tracks_unleased() {
             return;
         }
-        let Some(list) = &core.provenance.unleased else { return };
-        let times = list.iter().map(|(sid, until)| (*sid, until.since(core.pauses.last_input_at()).0));
-        core.outbox.send_to_learner(self.link, &Packet::Unleased(times.collect()));
+        let Some(list) = &peer.provenance.unleased else { return };
+        let times = list.iter().map(|(sid, until)| (*sid, until.since(peer.pauses.last_input_at()).0));
+        peer.outbox.send_to_learner(self.link, &Packet::Unleased(times.collect()));
     }
 
     /// Sends UPTODATE: from now on the learner serves clients.
-    pub(super) fn let_serve(&mut self, core: &mut Core, now: Now) {
-        core.outbox.let_learner_serve(self.link);
+    pub(super) fn let_serve(&mut self, peer: &mut PeerState, now: Now) {
+        peer.outbox.let_learner_serve(self.link);
         for commit in self.held_commits.drain(..) {
-            core.outbox.send_to_learner(self.link, &commit);
+            peer.outbox.send_to_learner(self.link, &commit);
         }
         // R8: copies of a suspect tree must not outvote a sound one either.
-        if core.is_tree_suspect() && self.synced_by == SyncMethod::Snapshot && self.features.is_zkd() {
-            core.outbox.send_to_learner(self.link, &Packet::Digest(DigestMessage::Suspect(self.synced_upto)));
+        if peer.is_tree_suspect() && self.synced_by == SyncMethod::Snapshot && self.features.is_zkd() {
+            peer.outbox.send_to_learner(self.link, &Packet::Digest(DigestMessage::Suspect(self.synced_upto)));
         }
         self.stage = LearnerStage::Serving;
         self.heard_at = now.instant;
@@ -189,13 +189,13 @@ impl LearnerHandler {
     }
 
     /// Why it has to be disconnected, if it has to (zab.md 2): it is silent, or does not acknowledge.
-    pub(super) fn why_late(&self, core: &Core, now: Instant) -> Option<&'static str> {
-        let timeout = core.sync_limit();
+    pub(super) fn why_late(&self, peer: &PeerState, now: Instant) -> Option<&'static str> {
+        let timeout = peer.sync_limit();
         let silence_max = match self.stage {
             LearnerStage::Serving => Some(timeout),
             // It has nothing to say until the epoch begins.
             LearnerStage::Synced => None,
-            _ => Some(core.init_limit()),
+            _ => Some(peer.init_limit()),
         };
         if silence_max.is_some_and(|max| now.since(self.heard_at) > max) {
             return Some("it has sent nothing for too long");
@@ -246,14 +246,18 @@ impl LearnerHandler {
 pub(super) type LearnerHandlers = BTreeMap<LinkId, LearnerHandler>;
 
 /// A learner's connection has ended.
-pub(super) fn remove_learner(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId) -> Option<LearnerHandler> {
+pub(super) fn remove_learner(
+    learners: &mut LearnerHandlers,
+    peer: &mut PeerState,
+    link: LinkId,
+) -> Option<LearnerHandler> {
     let learner = learners.remove(&link)?;
     if learner.is_synced() {
         Event::MemberLeft { server: learner.claimed_sid.map(|sid| sid.0), observer: learner.is_observer() }.report();
     }
-    core.outbox.learner_gone(link);
+    peer.outbox.learner_gone(link);
     if let LearnerStage::ReadingLog { .. } = learner.stage {
-        core.log.history.release();
+        peer.log.history.release();
     }
     Some(learner)
 }
@@ -265,12 +269,12 @@ pub(super) fn sid_of(info: LearnerInfo) -> Option<Sid> {
 
 /// Why a learner must not be admitted because its epoch or its configuration is too new. After the last possible epoch no
 /// leader can begin another one: a learner that is believed to have accepted it would keep this server from ever leading again.
-pub(super) fn too_new(info: LearnerInfo, core: &Core) -> Option<String> {
+pub(super) fn too_new(info: LearnerInfo, peer: &PeerState) -> Option<String> {
     if info.epoch == Epoch::MAX {
         return Some(format!("it has accepted the last possible epoch, {}", info.epoch));
     }
     // A server whose files have no version may have newer members in its database than this learner has.
-    let config_version = core.membership().newest_version();
+    let config_version = peer.membership().newest_version();
     if info.config_version > config_version {
         return Some(format!("its configuration {:x} is newer than {config_version:x}", info.config_version));
     }

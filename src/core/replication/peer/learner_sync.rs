@@ -3,10 +3,12 @@
 
 use std::sync::Arc;
 
+use tracing::debug;
+
 use super::Output;
-use super::core::Core;
 use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage};
 use super::role_status::Mode;
+use super::state::PeerState;
 use crate::metrics::{BasicSummary, Counter};
 use crate::replication::zab::{LoggedTxn, Packet, SyncPlan, plan_sync};
 use crate::wire::ids::{LinkId, Zxid};
@@ -29,11 +31,11 @@ pub(super) struct Rejected {
 }
 
 /// Whether as many learners as allowed are being synchronised like this. Those that get txns from memory are done at once.
-fn is_throttled(learners: &LearnerHandlers, core: &Core, plan: SyncPlan) -> bool {
+fn is_throttled(learners: &LearnerHandlers, peer: &PeerState, plan: SyncPlan) -> bool {
     let reading = learners.values().filter(|learner| matches!(learner.stage, LearnerStage::ReadingLog { .. }));
     match plan {
-        SyncPlan::Snap => core.snapshots.transfers() >= core.quorum().snap_syncs_max,
-        SyncPlan::Log { .. } => reading.count() >= core.quorum().diff_syncs_max,
+        SyncPlan::Snap => peer.snapshots.transfers() >= peer.quorum().snap_syncs_max,
+        SyncPlan::Log { .. } => reading.count() >= peer.quorum().diff_syncs_max,
         SyncPlan::Diff { .. } | SyncPlan::Trunc { .. } => false,
     }
 }
@@ -45,29 +47,29 @@ fn has_more(learner: &LearnerHandler, zxid: Zxid, last: Zxid) -> bool {
 }
 
 /// Whether there is no quorum without this voter. Other connected learners that have more txns do not count.
-fn is_needed(learners: &LearnerHandlers, core: &Core, link: LinkId, last: Zxid) -> bool {
+fn is_needed(learners: &LearnerHandlers, peer: &PeerState, link: LinkId, last: Zxid) -> bool {
     let is_voter =
-        learners.get(&link).and_then(LearnerHandler::follower).is_some_and(|sid| core.membership().is_voter(sid));
+        learners.get(&link).and_then(LearnerHandler::follower).is_some_and(|sid| peer.membership().is_voter(sid));
     let is_ahead = |learner: &LearnerHandler| match learner.stage {
         LearnerStage::Unsynced(zxid) => has_more(learner, zxid, last),
         _ => false,
     };
     let others = || learners.values().filter(|other| other.link != link && !is_ahead(other));
-    let may_join = |sid| sid == core.me() || others().any(|other| other.follower() == Some(sid));
-    is_voter && !core.quorums().is_quorum(may_join)
+    let may_join = |sid| sid == peer.me() || others().any(|other| other.follower() == Some(sid));
+    is_voter && !peer.quorums().is_quorum(may_join)
 }
 
 /// Synchronises the learners that wait for it, as far as that is possible now. Followers come first: a quorum may need them.
 /// `epoch` is the zxid before the first txn of the epoch that they join.
 ///
 /// Before this is called, all proposals and commits so far must have been sent to the learners that are synchronised already.
-pub(super) fn synchronise_waiting(learners: &mut LearnerHandlers, core: &mut Core, epoch: Zxid) -> Vec<Rejected> {
+pub(super) fn synchronise_waiting(learners: &mut LearnerHandlers, peer: &mut PeerState, epoch: Zxid) -> Vec<Rejected> {
     let waiting = learners.values().filter(|learner| learner.awaits_sync());
     let mut waiting: Vec<_> = waiting.map(|learner| (learner.is_observer(), learner.link)).collect();
     waiting.sort_unstable();
     let mut rejected = Vec::new();
     for (_, link) in waiting {
-        if let Some(rejection) = synchronise(learners, core, link, epoch) {
+        if let Some(rejection) = synchronise(learners, peer, link, epoch) {
             rejected.push(rejection);
         }
     }
@@ -79,15 +81,15 @@ pub(super) fn synchronise_waiting(learners: &mut LearnerHandlers, core: &mut Cor
 fn has_to_wait(
     learners: &LearnerHandlers,
     learner: &LearnerHandler,
-    core: &Core,
+    peer: &PeerState,
     zxid: Zxid,
     last: Zxid,
     epoch: Zxid,
 ) -> bool {
     // If the epoch is never established, a server that has joined it is newer than all that have not. Unless it may lead, it would
     // block every candidate whose quorum needs it.
-    let is_established = core.role_status.epoch > 0;
-    let may_lead = learner.follower().is_some_and(|sid| core.membership().may_lead(sid));
+    let is_established = peer.role_status.epoch > 0;
+    let may_lead = learner.follower().is_some_and(|sid| peer.membership().may_lead(sid));
     if !is_established && !may_lead {
         return true;
     }
@@ -95,12 +97,12 @@ fn has_to_wait(
     if has_more(learner, zxid, last) {
         // The epoch's first txn is no reason to wait: a snapshot from an earlier attempt has that zxid.
         let has_writes_of_this_epoch = zxid > Zxid::new(epoch.epoch(), 1);
-        if has_writes_of_this_epoch || !is_needed(learners, core, learner.link, last) {
+        if has_writes_of_this_epoch || !is_needed(learners, peer, learner.link, last) {
             return true;
         }
     }
     // An observer may come from another server, with txns whose COMMIT has not reached this master yet.
-    let is_master = core.role_status.mode == Mode::Follower;
+    let is_master = peer.role_status.mode == Mode::Follower;
     if is_master && zxid.epoch() >= epoch.epoch() && zxid > last {
         return true;
     }
@@ -109,24 +111,24 @@ fn has_to_wait(
 }
 
 /// Sends a learner DIFF, TRUNC or SNAP, or begins to read the log for it, unless it has to wait.
-fn synchronise(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId, epoch: Zxid) -> Option<Rejected> {
+fn synchronise(learners: &mut LearnerHandlers, peer: &mut PeerState, link: LinkId, epoch: Zxid) -> Option<Rejected> {
     let learner = learners.get(&link)?;
     let LearnerStage::Unsynced(zxid) = learner.stage else { return None };
-    let applied = core.database.read().last_zxid();
+    let applied = peer.database.read().last_zxid();
     // An observer master may follow a leader whose epoch has no txns.
-    let is_master = core.role_status.mode == Mode::Follower;
+    let is_master = peer.role_status.mode == Mode::Follower;
     let last = if is_master { applied.max(epoch) } else { applied };
-    if has_to_wait(learners, learner, core, zxid, last, epoch) {
+    if has_to_wait(learners, learner, peer, zxid, last, epoch) {
         return None;
     }
     let has_more = has_more(learner, zxid, last);
-    let config = core.quorum();
-    let mut plan = plan_sync(&core.log.history, last, zxid, learner.features, config.force_snapshot_sync);
+    let config = peer.quorum();
+    let mut plan = plan_sync(&peer.log.history, last, zxid, learner.features, config.force_snapshot_sync);
     if matches!(plan, SyncPlan::Log { .. }) && config.log_sync_factor.is_none() {
         plan = SyncPlan::Snap;
     }
     // Followers are never throttled: without them there is no quorum.
-    if learner.is_observer() && is_throttled(learners, core, plan) {
+    if learner.is_observer() && is_throttled(learners, peer, plan) {
         return Some(Rejected {
             link,
             reason: "too many other learners are being synchronised; it has to reconnect later",
@@ -134,31 +136,31 @@ fn synchronise(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId, ep
     }
     let learner = learners.get_mut(&link)?;
     if let Some(sid) = learner.sid {
-        core.members.releases.insert(sid, learner.features);
+        peer.members.releases.insert(sid, learner.features);
     }
     // Whoever has a part of this history must know who may be serving its sessions.
-    learner.send_unleased(core);
+    learner.send_unleased(peer);
     debug!(learner = learner.sid.map(|sid| sid.0), has = %zxid, last = %last, ?plan, "synchronising a learner");
     match plan {
         SyncPlan::Diff { from, .. } | SyncPlan::Trunc { to: from } => {
             let packet = if let SyncPlan::Diff { to, .. } = plan { Packet::Diff(to) } else { Packet::Trunc(from) };
-            core.outbox.send_to_learner(link, &packet);
-            core.outbox.committed_to_learner(link, core.log.history.after(from));
-            send_new_leader(learners, core, link, epoch, SyncMethod::Txns);
+            peer.outbox.send_to_learner(link, &packet);
+            peer.outbox.committed_to_learner(link, peer.log.history.after(from));
+            send_new_leader(learners, peer, link, epoch, SyncMethod::Txns);
         }
         SyncPlan::Log { from, until } => {
             learner.stage = LearnerStage::ReadingLog { from, until };
-            core.log.history.hold();
-            core.outbox.after_log(Output::ReadLog { link, after: from, before: until });
+            peer.log.history.hold();
+            peer.outbox.after_log(Output::ReadLog { link, after: from, before: until });
         }
         SyncPlan::Snap => {
-            let database = Arc::clone(&core.database);
-            let mut start = core.snapshots.begin_transfer(&mut database.write(), link);
+            let database = Arc::clone(&peer.database);
+            let mut start = peer.snapshots.begin_transfer(&mut database.write(), link);
             // After a restart, an Apache server replays the txns in its log that are newer than its snapshot. The epoch's first txn
             // is newer than those, and will not change the tree. The epoch's own zxid would say that the epoch has begun.
             start.zxid = if has_more { Zxid::new(epoch.epoch(), 1) } else { last };
-            core.outbox.snapshot_to_learner(link, start);
-            send_new_leader(learners, core, link, epoch, SyncMethod::Snapshot);
+            peer.outbox.snapshot_to_learner(link, start);
+            send_new_leader(learners, peer, link, epoch, SyncMethod::Snapshot);
         }
     }
     None
@@ -167,7 +169,7 @@ fn synchronise(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId, ep
 /// The log on disk was read for a learner. `None`: it does not go back far enough, or the txns are too many.
 pub(super) fn log_read(
     learners: &mut LearnerHandlers,
-    core: &mut Core,
+    peer: &mut PeerState,
     link: LinkId,
     txns: Option<Vec<LoggedTxn>>,
     epoch: Zxid,
@@ -175,65 +177,71 @@ pub(super) fn log_read(
     let learner = learners.get_mut(&link)?;
     let LearnerStage::ReadingLog { from, until } = learner.stage else { return None };
     // The txns in memory are limited in bytes even while they are needed, so the oldest may be gone.
-    let is_kept = core.log.history.bounds().is_none_or(|(min, _)| min <= until);
+    let is_kept = peer.log.history.bounds().is_none_or(|(min, _)| min <= until);
     let txns = match txns {
         Some(txns) if is_kept => txns,
         Some(_) | None => {
-            core.log.history.release();
+            peer.log.history.release();
             // A learner without any txn gets a snapshot.
             learner.stage = LearnerStage::Unsynced(Zxid(-1));
-            return synchronise(learners, core, link, epoch);
+            return synchronise(learners, peer, link, epoch);
         }
     };
     let read = txns.last().map_or(from, |(zxid, _)| *zxid);
-    let last = core.log.history.bounds().map_or(read, |(_, max)| max);
-    core.outbox.send_to_learner(link, &Packet::Diff(last));
-    core.outbox.committed_to_learner(link, txns.iter());
-    core.outbox.committed_to_learner(link, core.log.history.after(read));
+    let last = peer.log.history.bounds().map_or(read, |(_, max)| max);
+    peer.outbox.send_to_learner(link, &Packet::Diff(last));
+    peer.outbox.committed_to_learner(link, txns.iter());
+    peer.outbox.committed_to_learner(link, peer.log.history.after(read));
     // Only now may the txns in memory be dropped.
-    core.log.history.release();
-    send_new_leader(learners, core, link, epoch, SyncMethod::Txns);
+    peer.log.history.release();
+    send_new_leader(learners, peer, link, epoch, SyncMethod::Txns);
     None
 }
 
 /// Sends NEWLEADER, and after it everything that is not applied yet (zab.md 12.1).
-fn send_new_leader(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId, epoch: Zxid, method: SyncMethod) {
+fn send_new_leader(
+    learners: &mut LearnerHandlers,
+    peer: &mut PeerState,
+    link: LinkId,
+    epoch: Zxid,
+    method: SyncMethod,
+) {
     let Some(learner) = learners.get_mut(&link) else { return };
     // Before the epoch begins, a proposed configuration is part of the history. Later it comes as a txn.
-    let membership = core.membership();
-    let members = if core.role_status.epoch > 0 { membership.of_leader() } else { membership.newest() };
+    let membership = peer.membership();
+    let members = if peer.role_status.epoch > 0 { membership.of_leader() } else { membership.newest() };
     let new_leader = Packet::NewLeader { zxid: epoch, config: Some(members.text().into()) };
-    core.outbox.send_to_learner(learner.link, &new_leader);
-    for (zxid, txn) in core.log.in_flight.txns() {
-        let is_committed = zxid <= core.log.committed;
+    peer.outbox.send_to_learner(learner.link, &new_leader);
+    for (zxid, txn) in peer.log.in_flight.txns() {
+        let is_committed = zxid <= peer.log.committed;
         let txn = txn.clone();
         if !learner.is_observer() {
-            core.outbox.send_to_learner(learner.link, &Packet::Proposal { zxid, txn });
+            peer.outbox.send_to_learner(learner.link, &Packet::Proposal { zxid, txn });
             if is_committed {
-                core.outbox.send_to_learner(learner.link, &Packet::Commit(zxid));
+                peer.outbox.send_to_learner(learner.link, &Packet::Commit(zxid));
             }
         } else if is_committed {
-            core.outbox.send_to_learner(learner.link, &Packet::Inform { zxid, txn });
+            peer.outbox.send_to_learner(learner.link, &Packet::Inform { zxid, txn });
         }
     }
-    learner.synced_upto = core.database.read().last_zxid();
+    learner.synced_upto = peer.database.read().last_zxid();
     learner.stage = LearnerStage::NewLeaderSent;
     learner.synced_by = method;
     let counter = match method {
         SyncMethod::Txns => Counter::diff_count,
         SyncMethod::Snapshot => Counter::snap_count,
     };
-    core.config.metrics.count(counter, 1);
-    sample_syncs(learners, core, method);
+    peer.config.metrics.count(counter, 1);
+    sample_syncs(learners, peer, method);
 }
 
 /// Notes how many learners are being synchronised with this method: from what they are sent until they acknowledge NEWLEADER.
-pub(super) fn sample_syncs(learners: &LearnerHandlers, core: &Core, method: SyncMethod) {
+pub(super) fn sample_syncs(learners: &LearnerHandlers, peer: &PeerState, method: SyncMethod) {
     let metric = match method {
         SyncMethod::Txns => BasicSummary::inflight_diff_count,
         SyncMethod::Snapshot => BasicSummary::inflight_snap_count,
     };
     let is_counted =
         |learner: &&LearnerHandler| learner.stage == LearnerStage::NewLeaderSent && learner.synced_by == method;
-    core.config.metrics.sample(metric, learners.values().filter(is_counted).count() as u64);
+    peer.config.metrics.sample(metric, learners.values().filter(is_counted).count() as u64);
 }

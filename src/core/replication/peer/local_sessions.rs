@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::core::{Core, ServiceMode};
+use super::state::{PeerState, ServiceMode};
 use crate::database::pipeline::{ClientConnection, SessionRequest};
 use crate::database::session::{Session, SessionOwner, Sessions};
 use crate::events::Event;
@@ -19,13 +19,13 @@ pub(super) struct LocalSessions {
 
 impl LocalSessions {
     /// No sessions yet, on a server that takes writes.
-    pub(super) fn new(core: &Core) -> Self {
-        Self { sessions: Sessions::new(core.config.settings.tick()), mode: ServiceMode::ReadWrite }
+    pub(super) fn new(peer: &PeerState) -> Self {
+        Self { sessions: Sessions::new(peer.config.settings.tick()), mode: ServiceMode::ReadWrite }
     }
 
     /// No sessions yet, on a read-only server.
-    pub(super) fn read_only(core: &Core) -> Self {
-        Self { mode: ServiceMode::ReadOnly, ..Self::new(core) }
+    pub(super) fn read_only(peer: &PeerState) -> Self {
+        Self { mode: ServiceMode::ReadOnly, ..Self::new(peer) }
     }
 
     /// All local sessions.
@@ -36,22 +36,22 @@ impl LocalSessions {
     /// A client asks for a new session.
     pub(super) fn create(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
     ) {
-        let session = core.new_session(|id| self.sessions.get(id).is_some());
-        self.open(core, now, connection, session, request);
+        let session = peer.new_session(|id| self.sessions.get(id).is_some());
+        self.open(peer, now, connection, session, request);
         if let Some(new) = self.sessions.get(session) {
-            new.heartbeat.begin_locally(core.database.read().last_zxid());
+            new.heartbeat.begin_locally(peer.database.read().last_zxid());
         }
     }
 
     /// A client reconnects to its session. Returns false if that is not a local session.
     pub(super) fn reattach(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
@@ -61,43 +61,43 @@ impl LocalSessions {
         let old = tracked.connection();
         tracked.owner = None;
         // The old connection is closed before the password is checked (CL-10).
-        core.clients.warn_of_takeover(session, old, connection);
+        peer.clients.warn_of_takeover(session, old, connection);
         if let Some(old) = old {
-            core.abort_connection(old);
+            peer.abort_connection(old);
         }
-        self.attach(core, now, connection, request);
+        self.attach(peer, now, connection, request);
         true
     }
 
     /// Opens a connection for the session that a client names, if it has the password.
     pub(super) fn attach(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
     ) {
-        if core.has_password(request) {
-            self.open(core, now, connection, request.session, request);
+        if peer.has_password(request) {
+            self.open(peer, now, connection, request.session, request);
         } else {
-            core.outbox.refuse_client(connection, self.mode.flag_for(request));
+            peer.outbox.refuse_client(connection, self.mode.flag_for(request));
         }
     }
 
     fn open(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         connection: &Arc<ClientConnection>,
         session: SessionId,
         request: &SessionRequest,
     ) {
-        let timeout = core.config.session_timeouts().negotiate(request.timeout_ms);
+        let timeout = peer.config.session_timeouts().negotiate(request.timeout_ms);
         let tracked = self.sessions.track(now, session, timeout);
         tracked.owner = Some(SessionOwner::Connection(connection.id));
         let read_only = self.mode.flag_for(request);
-        core.open_connection(connection, session, timeout, Arc::clone(&tracked.heartbeat), read_only);
-        core.clients.connections.insert(Arc::clone(connection));
+        peer.open_connection(connection, session, timeout, Arc::clone(&tracked.heartbeat), read_only);
+        peer.clients.connections.insert(Arc::clone(connection));
     }
 
     /// Whether this connection belongs to this local session.
@@ -120,30 +120,30 @@ impl LocalSessions {
     }
 
     /// Ends the sessions that have expired.
-    pub(super) fn expire(&mut self, core: &mut Core, now: Now) {
-        if now.instant < core.pauses.expires_from() {
+    pub(super) fn expire(&mut self, peer: &mut PeerState, now: Now) {
+        if now.instant < peer.pauses.expires_from() {
             return;
         }
         for session in self.sessions.expire(now) {
             Event::LocalSessionExpired { session }.report();
             if let Some(connection) = self.sessions.remove(session).and_then(|session| session.connection()) {
-                core.abort_connection(connection);
+                peer.abort_connection(connection);
             }
         }
     }
 
     /// An operator closes a session. Returns false if it is not a local one.
-    pub(super) fn close(&mut self, core: &mut Core, session: SessionId) -> bool {
+    pub(super) fn close(&mut self, peer: &mut PeerState, session: SessionId) -> bool {
         let Some(closed) = self.sessions.remove(session) else { return false };
-        core.abort_held(session);
+        peer.abort_held(session);
         if let Some(connection) = closed.connection() {
-            core.abort_connection(connection);
+            peer.abort_connection(connection);
         }
         true
     }
 
     /// When [`LocalSessions::expire`] is due.
-    pub(super) fn next_deadline(&self, core: &Core) -> Option<Instant> {
-        self.sessions.next_deadline().map(|at| at.max(core.pauses.expires_from()))
+    pub(super) fn next_deadline(&self, peer: &PeerState) -> Option<Instant> {
+        self.sessions.next_deadline().map(|at| at.max(peer.pauses.expires_from()))
     }
 }

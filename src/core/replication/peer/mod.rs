@@ -21,12 +21,12 @@
 )]
 
 mod backups;
-mod clients;
 mod config;
-mod core;
 mod database_loader;
+mod file_damage;
 mod following;
 mod leading;
+mod learner_clients;
 mod learner_handler;
 mod learner_sync;
 mod leave;
@@ -35,35 +35,35 @@ mod no_service;
 mod operator;
 mod outbox;
 mod read_only;
-mod repair;
 mod role_change;
 mod role_status;
 mod server;
 mod standalone;
+mod state;
 mod succession;
 mod write_coordinator;
 
 use std::sync::Arc;
 
+pub use backups::{HistoryExtent, LogProgress};
 use bytes::Bytes;
+pub use config::{EnsembleConfig, PeerConfig, PeerLimits, ReloadedSettings};
+pub use database_loader::{DatabaseLoader, DigestCounts};
+pub use file_damage::{ExpectedFiles, MemberFiles, can_be_repaired};
+pub use role_status::{ExpirySets, LearnerStatus, Mode, MoveVerdict, PeerCounters, RoleStatus};
+pub use server::QuorumPeer;
 
+pub use self::state::{OracleAnswer, ProposalSizes, RepairState, VoterTooSmall};
 use crate::database::pipeline::{ClientConnection, DatabaseBuilder, SessionRequest, SharedDatabase, WriteRequest};
 use crate::database::storage::Durable;
 use crate::database::storage::epochs::{EpochFile, Epochs};
 use crate::database::storage::repair::RepairStep;
 use crate::database::storage::snapshot::SnapshotDigest;
-use crate::replication::zab::{EnsembleRecord, LeaderMessage, LoggedTxn, Membership, Notification, Packet, Proof};
+use crate::replication::zab::{
+    EnsembleRecord, LeaderMessage, LoggedTxn, MemberCard, Membership, Notification, Packet, Proof,
+};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::{ConnectionId, Epoch, LinkId, SessionId, Sid, SnapshotId, Zxid};
-
-pub use self::core::{OracleAnswer, ProposalSizes, RepairState, VoterTooSmall};
-pub use crate::replication::zab::MemberCard;
-pub use backups::{HistoryExtent, LogProgress};
-pub use config::{EnsembleConfig, PeerConfig, PeerLimits, ReloadedSettings};
-pub use database_loader::{DatabaseLoader, DigestCounts};
-pub use repair::{ExpectedFiles, MemberFiles, can_be_repaired};
-pub use role_status::{ExpirySets, LearnerStatus, Mode, MoveVerdict, PeerCounters, RoleStatus};
-pub use server::QuorumPeer;
 
 /// Everything that can happen to a server.
 #[derive(Debug)]

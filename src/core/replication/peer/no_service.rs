@@ -1,10 +1,10 @@
 //! Tells the operator why a member of an ensemble does not serve: which servers are unreachable, and what to do.
 
-use super::core::Core;
 use super::leading::Leader;
 use super::leave::AfterRole;
 use super::role_status::{Mode, RoleStatus};
 use super::server::{QuorumPeer, Role};
+use super::state::PeerState;
 use crate::config::ServerAddress;
 use crate::events::Event;
 use crate::replication::zab::{Election, EnsembleRecord, HistoryState, Oracle};
@@ -94,7 +94,7 @@ impl QuorumPeer {
     /// Reports that this server has no role.
     pub(super) fn report_looking(&mut self) {
         let no_service = Some(self.no_service.why_ended());
-        self.core.report_status(RoleStatus { mode: Mode::Looking, no_service, ..RoleStatus::default() });
+        self.state.report_status(RoleStatus { mode: Mode::Looking, no_service, ..RoleStatus::default() });
     }
 
     /// Reports and logs why this server does not serve, if it is time.
@@ -111,32 +111,32 @@ impl QuorumPeer {
         }
         due.report_at = now.instant + REPORT_EVERY;
         self.no_service.due = Some(due);
-        if self.core.role_status.no_service.as_ref() != Some(&reason) {
-            self.core.report_status(RoleStatus { no_service: Some(reason), ..self.core.role_status.clone() });
+        if self.state.role_status.no_service.as_ref() != Some(&reason) {
+            self.state.report_status(RoleStatus { no_service: Some(reason), ..self.state.role_status.clone() });
         }
     }
 
     fn why_no_service(&self, now: Now, election: &Election) -> String {
-        let core = &self.core;
+        let peer = &self.state;
         let refusal = self.no_service.refusal.as_ref();
         match &self.role {
-            _ if core.disk_full => "the disk of dataDir or dataLogDir is full; free some space on it".to_owned(),
+            _ if peer.disk_full => "the disk of dataDir or dataLogDir is full; free some space on it".to_owned(),
             Role::Looking { .. } => {
                 let just_ended = self.no_service.just_ended(now);
-                let silent = election.silent(core.membership());
+                let silent = election.silent(peer.membership());
                 // An old refusal would hide that the quorum has been lost since.
-                let is_current = just_ended.is_some() || core.quorums().is_quorum(|sid| !silent.contains(&sid));
+                let is_current = just_ended.is_some() || peer.quorums().is_quorum(|sid| !silent.contains(&sid));
                 match (refusal, just_ended) {
                     (Some(refusal), _) if is_current => refusal.clone(),
                     (_, Some(ended)) => format!("a new leader election has started: {ended}"),
-                    (_, None) => why_no_leader(core, election),
+                    (_, None) => why_no_leader(peer, election),
                 }
             }
-            Role::Leading(leading) => why_no_followers(core, leading),
+            Role::Leading(leading) => why_no_followers(peer, leading),
             Role::Following(following) => {
                 let leader = following.leader;
                 let sid = leader.0;
-                let at = addresses(core, leader, |address| address.quorum_port);
+                let at = addresses(peer, leader, |address| address.quorum_port);
                 match (following.awaited_history(), refusal) {
                     (Some(awaited), _) => {
                         format!("it is synchronising with server {sid} ({at}), and waits for {awaited}")
@@ -149,7 +149,7 @@ impl QuorumPeer {
                     }
                 }
             }
-            Role::WindingUp { .. } if !core.is_settled() => {
+            Role::WindingUp { .. } if !peer.is_settled() => {
                 format!("it waits for its disk to complete a write, after this: {}", self.no_service.why_ended())
             }
             Role::Standalone(_) | Role::WindingUp { .. } => self.no_service.why_ended(),
@@ -157,26 +157,26 @@ impl QuorumPeer {
     }
 }
 
-fn why_no_leader(core: &Core, election: &Election) -> String {
-    match core.provenance.state {
-        HistoryState::Lost if core.is_repairing() => {
+fn why_no_leader(peer: &PeerState, election: &Election) -> String {
+    match peer.provenance.state {
+        HistoryState::Lost if peer.is_repairing() => {
             return "the database here is damaged, so this server does not vote until a leader has sent it a new one; that needs \
                     a quorum of other members with intact files"
                 .to_owned();
         }
-        HistoryState::Lost if core.log.last == Zxid(-1) && core.epochs.accepted < 0 => {
+        HistoryState::Lost if peer.log.last == Zxid(-1) && peer.epochs.accepted < 0 => {
             return "this server is empty, and waits to join the existing ensemble; it does not vote until a leader has sent it \
                     the database. If a majority has lost its data, see `zkd recover`; to found a new ensemble, create an empty \
                     file `initialize` in dataDir and restart"
                 .to_owned();
         }
-        HistoryState::Lost if core.log.last == Zxid(-1) => {
+        HistoryState::Lost if peer.log.last == Zxid(-1) => {
             return "logged transactions are missing here, so this server does not vote until a leader has sent it the database; \
                     if the other members cannot elect a leader, restore the files, or accept the loss by creating an empty \
                     file `initialize` in dataDir and restarting"
                 .to_owned();
         }
-        HistoryState::Lost if let Some(reason) = core.members.mismatch => return reason.to_owned(),
+        HistoryState::Lost if let Some(reason) = peer.members.mismatch => return reason.to_owned(),
         HistoryState::Lost => {
             return format!(
                 "{} is damaged, so this server does not vote until a leader has sent it the database; if the other members \
@@ -194,17 +194,17 @@ fn why_no_leader(core: &Core, election: &Election) -> String {
         }
         HistoryState::Known => {}
     }
-    if let Some(reason) = core.why_members_are_in_doubt() {
+    if let Some(reason) = peer.why_members_are_in_doubt() {
         return reason;
     }
-    let quorums = core.quorums();
-    let silent = election.silent(core.membership());
+    let quorums = peer.quorums();
+    let silent = election.silent(peer.membership());
     if quorums.is_quorum(|sid| !silent.contains(&sid)) {
         return "the reachable members have not agreed on a leader yet; members that have lost their logs do not vote"
             .to_owned();
     }
-    let silent = silent.into_iter().filter(|sid| core.membership().server(*sid).is_some()).collect();
-    let silent = list(core, silent, |address| address.election_port);
+    let silent = silent.into_iter().filter(|sid| peer.membership().server(*sid).is_some()).collect();
+    let silent = list(peer, silent, |address| address.election_port);
     let oracle = if quorums.oracle() == Oracle::Denies {
         ", and the oracle does not allow this server to serve alone"
     } else {
@@ -215,11 +215,11 @@ fn why_no_leader(core: &Core, election: &Election) -> String {
     )
 }
 
-fn why_no_followers(core: &Core, leading: &Leader) -> String {
+fn why_no_followers(peer: &PeerState, leading: &Leader) -> String {
     let followers = leading.connected_voters();
     let absent =
-        core.membership().voters().into_iter().filter(|sid| *sid != core.me() && !followers.contains(sid)).collect();
-    let absent = list(core, absent, |address| address.election_port);
+        peer.membership().voters().into_iter().filter(|sid| *sid != peer.me() && !followers.contains(sid)).collect();
+    let absent = list(peer, absent, |address| address.election_port);
     if absent.is_empty() {
         return "it was elected leader and is synchronising its followers".to_owned();
     }
@@ -227,15 +227,15 @@ fn why_no_followers(core: &Core, leading: &Leader) -> String {
 }
 
 /// Lists servers as `server 2 (host:3888), server 3 (host:3888)`.
-fn list(core: &Core, servers: Vec<Sid>, port: impl Fn(&ServerAddress) -> u16 + Copy) -> String {
+fn list(peer: &PeerState, servers: Vec<Sid>, port: impl Fn(&ServerAddress) -> u16 + Copy) -> String {
     let named: Vec<_> =
-        servers.into_iter().map(|sid| format!("server {} ({})", sid.0, addresses(core, sid, port))).collect();
+        servers.into_iter().map(|sid| format!("server {} ({})", sid.0, addresses(peer, sid, port))).collect();
     named.join(", ")
 }
 
 /// A server's addresses with one of its ports, as `host:3888|other:3888`.
-fn addresses(core: &Core, sid: Sid, port: impl Fn(&ServerAddress) -> u16) -> String {
-    let Some(server) = core.membership().server(sid) else { return "an unknown address".to_owned() };
+fn addresses(peer: &PeerState, sid: Sid, port: impl Fn(&ServerAddress) -> u16) -> String {
+    let Some(server) = peer.membership().server(sid) else { return "an unknown address".to_owned() };
     let addresses: Vec<_> = server.addresses.iter().map(|address| address.at(port(address))).collect();
     addresses.join("|")
 }

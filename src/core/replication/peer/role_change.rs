@@ -1,11 +1,13 @@
 //! Role transitions: a server finishes its pending disk work ("winds up"), looks for a leader, and then leads or follows.
 
+use tracing::debug;
+
 use super::Output;
-use super::core::Upstream;
 use super::following::Learner;
 use super::leading::Leader;
 use super::leave::{AfterRole, HandOver, Leave, Outcome};
 use super::server::{QuorumPeer, Role};
+use super::state::Upstream;
 use crate::events::Event;
 use crate::replication::zab::{HistoryState, Notification, Proof, Standing};
 use crate::time::{Millis, Now};
@@ -42,28 +44,28 @@ impl QuorumPeer {
         let mut upstream = Upstream::Leader;
         match &mut self.role {
             Role::Leading(leader) => {
-                self.core.outbox.after_log(Output::Listen(None));
+                self.state.outbox.after_log(Output::Listen(None));
                 local = leader.coordinator_mut().and_then(|coordinator| coordinator.local.take());
             }
             Role::Following(learner) => {
-                learner.leave(&mut self.core);
+                learner.leave(&mut self.state);
                 if let Some(clients) = learner.clients_mut() {
                     upstream = clients.upstream;
                     local = clients.local.take();
                 }
-                if self.core.observes() && hand_over.is_none() {
-                    let jitter = Millis(self.core.random.u64(0..self.core.quorum().observer_election_ms.max(1)));
-                    not_before += Millis(self.core.quorum().observer_reconnect_ms) + jitter;
+                if self.state.observes() && hand_over.is_none() {
+                    let jitter = Millis(self.state.random.u64(0..self.state.quorum().observer_election_ms.max(1)));
+                    not_before += Millis(self.state.quorum().observer_reconnect_ms) + jitter;
                 }
             }
             Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
         }
-        self.core.outbox.discard_packets();
+        self.state.outbox.discard_packets();
         self.no_service.role_ended(now, &reason, next);
-        self.core.ended_roles += 1;
+        self.state.ended_roles += 1;
         self.role = Role::WindingUp { not_before, hand_over };
-        self.core.log.history.release_all();
-        self.core.hold_clients(now, local, upstream);
+        self.state.log.history.release_all();
+        self.state.hold_clients(now, local, upstream);
         self.report_looking();
     }
 
@@ -71,9 +73,9 @@ impl QuorumPeer {
     /// known to be committed stay unapplied, because the next leader may not have them.
     pub(super) fn try_look(&mut self, now: Now) {
         let Role::WindingUp { not_before, hand_over } = self.role else { return };
-        self.core.reload_if_unloaded();
-        self.core.write_unlogged(now);
-        if !self.core.is_settled() || now.instant < not_before {
+        self.state.reload_if_unloaded();
+        self.state.write_unlogged(now);
+        if !self.state.is_settled() || now.instant < not_before {
             return;
         }
         match hand_over {
@@ -85,16 +87,16 @@ impl QuorumPeer {
     /// Begins to look for a leader.
     pub(super) fn look(&mut self, now: Now) {
         let Some(election) = &mut self.election else { return };
-        assert!(self.core.is_settled(), "a server votes before its history is on disk");
-        let timeout = self.core.config.settings.tick().max(READ_ONLY_AFTER);
+        assert!(self.state.is_settled(), "a server votes before its history is on disk");
+        let timeout = self.state.config.settings.tick().max(READ_ONLY_AFTER);
         // Without its data it would tell clients that their znodes do not exist.
-        let may_serve_reads = self.core.quorum().read_only_mode && self.core.provenance.state == HistoryState::Known;
+        let may_serve_reads = self.state.quorum().read_only_mode && self.state.provenance.state == HistoryState::Known;
         let read_only_at = if may_serve_reads { Some(now.instant + timeout) } else { None };
         self.role = Role::Looking { read_only_at, read_only: None };
-        self.core.outbox.after_log(Output::ElectionStarted);
-        self.core.detector.search_began(now);
-        election.set_round_trip(self.core.detector.round_trip().min(self.core.silence_max() / 2));
-        election.look(now, self.core.own_history());
+        self.state.outbox.after_log(Output::ElectionStarted);
+        self.state.detector.search_began(now);
+        election.set_round_trip(self.state.detector.round_trip().min(self.state.silence_max() / 2));
+        election.look(now, self.state.own_history());
     }
 
     /// Another server has sent a notification.
@@ -104,7 +106,7 @@ impl QuorumPeer {
         }
         self.learn_members(now, from, heard, proof)?;
         let Some(election) = &mut self.election else { return Ok(()) };
-        let membership = self.core.membership();
+        let membership = self.state.membership();
         match proof.standing(from, membership) {
             // The quorums do not count an ID without an entry.
             Standing::Member | Standing::Unlisted => election.receive(now, from, heard, membership),
@@ -116,36 +118,36 @@ impl QuorumPeer {
     /// While this server looks for a leader, it learns of other members from notifications. If newer ones are committed, the
     /// election begins again with them (election.md 6).
     fn learn_members(&mut self, now: Now, from: Sid, heard: &Notification, proof: &Proof) -> Outcome {
-        let Some(members) = self.core.members.parse(heard) else { return Ok(()) };
-        self.core.note_config(from, proof, &members);
+        let Some(members) = self.state.members.parse(heard) else { return Ok(()) };
+        self.state.note_config(from, proof, &members);
         let Role::Looking { .. } = self.role else { return Ok(()) };
         let Some(election) = &mut self.election else { return Ok(()) };
-        let is_news = self.core.adopt_members(now, from, proof, &members);
-        self.core.learn_candidates(from, proof, &members, heard.second_members().as_ref());
+        let is_news = self.state.adopt_members(now, from, proof, &members);
+        self.state.learn_candidates(from, proof, &members, heard.second_members().as_ref());
         if !is_news {
             return Ok(());
         }
-        if self.core.snapshots.has_unlogged {
+        if self.state.snapshots.has_unlogged {
             return Err(Leave::because("this server has become a voter, and has to write its database to disk first"));
         }
-        election.look(now, self.core.own_history());
+        election.look(now, self.state.own_history());
         Ok(())
     }
 
     /// Lets the election take a step. If that decides it, this server takes its new role.
     pub(super) fn elect(&mut self, now: Now) {
         let Some(election) = &mut self.election else { return };
-        election.call_missing_voters(now, self.core.membership());
+        election.call_missing_voters(now, self.state.membership());
         let is_looking = matches!(self.role, Role::Looking { .. });
-        let elected = if is_looking { election.step(now, self.core.quorums()) } else { None };
+        let elected = if is_looking { election.step(now, self.state.quorums()) } else { None };
         while let Some((sid, notification)) = election.poll_send() {
-            self.core.outbox.push(Output::Notify(sid, notification));
+            self.state.outbox.push(Output::Notify(sid, notification));
         }
         if let Some(leader) = elected {
             debug!(leader = leader.0, round = election.round(), "the election is decided");
-            self.core.outbox.after_log(Output::ElectionEnded);
-            self.core.detector.search_ended(now);
-            let timeout = self.core.init_limit();
+            self.state.outbox.after_log(Output::ElectionEnded);
+            self.state.detector.search_ended(now);
+            let timeout = self.state.init_limit();
             self.take_role(now, leader, timeout);
         }
     }
@@ -153,11 +155,11 @@ impl QuorumPeer {
     /// Takes a role without an election, because the last leader has named its successor.
     fn take_over(&mut self, now: Now, HandOver { successor, stopping }: HandOver) {
         let Some(election) = &mut self.election else { return };
-        let mut expected = self.core.membership().voters();
+        let mut expected = self.state.membership().voters();
         expected.retain(|sid| Some(*sid) != stopping);
-        election.hand_over(successor, self.core.own_history(), expected, self.core.membership());
+        election.hand_over(successor, self.state.own_history(), expected, self.state.membership());
         // The servers that were told to follow connect at once.
-        let timeout = self.core.join_timeout(self.core.ticks(SUCCESSOR_TIMEOUT_TICKS).max(self.core.silence_max()));
+        let timeout = self.state.join_timeout(self.state.ticks(SUCCESSOR_TIMEOUT_TICKS).max(self.state.silence_max()));
         self.take_role(now, successor, timeout);
         if let Role::Following(learner) = &mut self.role {
             learner.is_successor = true;
@@ -167,21 +169,21 @@ impl QuorumPeer {
     /// Leads or follows. A leader's quorum has to connect within `timeout`.
     fn take_role(&mut self, now: Now, leader: Sid, timeout: Millis) {
         if let Role::Looking { read_only: Some(_), .. } = self.role {
-            self.core.abort_unheld();
+            self.state.abort_unheld();
             self.report_looking();
         }
-        self.role = if leader == self.core.me() {
-            Role::Leading(Box::new(Leader::begin(&mut self.core, now, timeout)))
+        self.role = if leader == self.state.me() {
+            Role::Leading(Box::new(Leader::begin(&mut self.state, now, timeout)))
         } else {
             let features = self.election.as_ref().map(|election| election.features_of(leader)).unwrap_or_default();
-            Role::Following(Box::new(Learner::begin(&mut self.core, now, leader, features)))
+            Role::Following(Box::new(Learner::begin(&mut self.state, now, leader, features)))
         };
     }
 
     /// Serves the held clients again, if this server has begun an epoch.
     pub(super) fn resume_as_leader(&mut self, now: Now) -> Outcome {
         match &mut self.role {
-            Role::Leading(leader) if !self.core.clients.held.is_empty() => leader.resume_clients(&mut self.core, now),
+            Role::Leading(leader) if !self.state.clients.held.is_empty() => leader.resume_clients(&mut self.state, now),
             _ => Ok(()),
         }
     }
@@ -189,7 +191,7 @@ impl QuorumPeer {
     /// Ends a role that is waiting for something that can no longer happen.
     pub(super) fn check_support(&self, now: Now) -> Outcome {
         match (&self.role, &self.election) {
-            (Role::Leading(leader), Some(election)) => leader.check_support(&self.core, now, election),
+            (Role::Leading(leader), Some(election)) => leader.check_support(&self.state, now, election),
             (Role::Following(learner), Some(election)) => learner.check_support(election),
             (_, _) => Ok(()),
         }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::config::PeerConfig;
-use super::core::{Core, ServiceMode};
 use super::following::{Learner, Observers, Truncation};
 use super::leading::Leader;
 use super::leave::{HandOver, Leave, Outcome};
@@ -12,6 +11,7 @@ use super::no_service::NoService;
 use super::read_only::ReadOnlyService;
 use super::role_status::{ExpirySets, PeerCounters};
 use super::standalone::Standalone;
+use super::state::{PeerState, ServiceMode};
 use super::write_coordinator::WriteCoordinator;
 use super::{Input, OracleAnswer, Output, RecoveredState, StateMachine};
 use crate::database::pipeline::{ClientConnection, DatabaseBuilder, SessionRequest, WriteRequest};
@@ -23,7 +23,7 @@ use crate::wire::ids::{LinkId, SessionId, Zxid};
 /// One server: standalone, or a member of an ensemble.
 #[derive(Debug)]
 pub struct QuorumPeer {
-    pub(super) core: Core,
+    pub(super) state: PeerState,
     /// `None` on a standalone server.
     pub(super) election: Option<Election>,
     pub(super) role: Role,
@@ -91,14 +91,14 @@ impl QuorumPeer {
     /// A server with the state that was recovered from disk.
     #[must_use]
     pub fn new(config: PeerConfig, recovered_state: RecoveredState, now: Now) -> Self {
-        let core = Core::new(config, recovered_state, now);
-        let observer_writes = core.quorum().observer_writes;
-        let sync_limit = core.sync_limit();
-        let election = core.config.ensemble.as_ref().map(|ensemble| {
-            Election::new(core.me(), ElectionConfig { observer_writes, sync_limit, ..ensemble.election })
+        let state = PeerState::new(config, recovered_state, now);
+        let observer_writes = state.quorum().observer_writes;
+        let sync_limit = state.sync_limit();
+        let election = state.config.ensemble.as_ref().map(|ensemble| {
+            Election::new(state.me(), ElectionConfig { observer_writes, sync_limit, ..ensemble.election })
         });
         let mut peer = Self {
-            core,
+            state,
             election,
             role: Role::WindingUp { not_before: now.instant, hand_over: None },
             stop_by: None,
@@ -112,16 +112,16 @@ impl QuorumPeer {
             peer.elect(now);
         } else {
             // Only a member of an ensemble joins epochs.
-            let has_data_of_a_member = peer.core.epochs.current > 0;
+            let has_data_of_a_member = peer.state.epochs.current > 0;
             if has_data_of_a_member {
-                peer.core.provenance.forks_after = Some(peer.core.log.last);
+                peer.state.provenance.forks_after = Some(peer.state.log.last);
             }
-            match Standalone::begin(&mut peer.core, now) {
+            match Standalone::begin(&mut peer.state, now) {
                 Ok(standalone) => {
                     peer.role = Role::Standalone(Box::new(standalone));
-                    peer.core.begin_due_snapshot();
+                    peer.state.begin_due_snapshot();
                 }
-                Err(leave) => peer.core.outbox.push(Output::Fail(leave.reason)),
+                Err(leave) => peer.state.outbox.push(Output::Fail(leave.reason)),
             }
         }
         peer
@@ -140,19 +140,19 @@ impl QuorumPeer {
     /// The size that the tree must not exceed, as far as this server knows, bytes.
     #[must_use]
     pub fn data_bytes_max(&self) -> u64 {
-        self.core.data_bytes_max()
+        self.state.data_bytes_max()
     }
 
     /// The size of the leader's txns that wait in memory while a snapshot is written or the log is truncated, bytes.
     #[must_use]
     pub fn sync_backlog_bytes(&self) -> usize {
-        if let Role::Following(learner) = &self.role { learner.backlog_bytes(&self.core) } else { 0 }
+        if let Role::Following(learner) = &self.role { learner.backlog_bytes(&self.state) } else { 0 }
     }
 
     /// False while the tree is dropped from memory to make room for its replacement.
     #[must_use]
     pub const fn has_tree(&self) -> bool {
-        self.core.has_tree()
+        self.state.has_tree()
     }
 
     /// The numbers that reports show beside the [`RoleStatus`](super::RoleStatus).
@@ -160,7 +160,7 @@ impl QuorumPeer {
     pub fn report(&self) -> PeerCounters {
         PeerCounters {
             local_sessions: self.local_sessions().map_or(0, |local| local.sessions().len()),
-            proposal_bytes: self.core.log.proposal_bytes,
+            proposal_bytes: self.state.log.proposal_bytes,
             pending_syncs: match &self.role {
                 Role::Leading(leader) => leader.pending_syncs(),
                 Role::Standalone(_) | Role::Following(_) | Role::WindingUp { .. } | Role::Looking { .. } => 0,
@@ -189,7 +189,7 @@ impl QuorumPeer {
 
     /// `srst`: resets the sizes of proposals.
     pub const fn reset_report(&mut self) {
-        self.core.log.proposal_bytes = None;
+        self.state.log.proposal_bytes = None;
     }
 
     /// The last txn in the log that is known to be committed. The server needs it at its next start, so it must hold for good.
@@ -197,14 +197,18 @@ impl QuorumPeer {
     /// does a member whose history another may replace (rule D4 of docs/replication.md).
     #[must_use]
     pub fn known_committed(&self) -> Zxid {
-        let is_replaceable = self.election.is_some() && self.core.database.read().tree().is_untouched();
-        if self.core.has_current_files() && !is_replaceable { self.core.provenance.known_committed } else { Zxid::ZERO }
+        let is_replaceable = self.election.is_some() && self.state.database.read().tree().is_untouched();
+        if self.state.has_current_files() && !is_replaceable {
+            self.state.provenance.known_committed
+        } else {
+            Zxid::ZERO
+        }
     }
 
     /// The last txn that is known to be committed.
     #[must_use]
     pub const fn committed(&self) -> Zxid {
-        self.core.log.committed
+        self.state.log.committed
     }
 
     /// Whether a server that has to stop has finished what it has accepted. On a full disk it cannot finish the rest, and no
@@ -212,11 +216,11 @@ impl QuorumPeer {
     #[must_use]
     pub fn is_idle(&self, now: Now) -> bool {
         let is_done = match &self.role {
-            Role::Standalone(_) => self.core.log.in_flight.is_empty(),
-            Role::Leading(leader) => leader.can_stop(&self.core),
+            Role::Standalone(_) => self.state.log.in_flight.is_empty(),
+            Role::Leading(leader) => leader.can_stop(&self.state),
             Role::Following(_) | Role::WindingUp { .. } | Role::Looking { .. } => true,
         };
-        is_done || self.core.disk_full || self.stop_by.is_some_and(|at| now.instant >= at)
+        is_done || self.state.disk_full || self.stop_by.is_some_and(|at| now.instant >= at)
     }
 
     /// Checks the invariants of a leader or a learner, and of the local sessions in any role. They hold between any two inputs.
@@ -226,8 +230,8 @@ impl QuorumPeer {
     /// If an invariant is broken.
     pub fn check_role_invariants(&self) {
         match &self.role {
-            Role::Leading(leader) => leader.check_invariants(&self.core),
-            Role::Following(learner) => learner.check_invariants(&self.core),
+            Role::Leading(leader) => leader.check_invariants(&self.state),
+            Role::Following(learner) => learner.check_invariants(&self.state),
             Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
         }
         if let Some(local) = self.local_sessions() {
@@ -240,49 +244,49 @@ impl QuorumPeer {
             Input::Connect(connection, request) => self.connect(now, &connection, &request)?,
             Input::Writes(requests) => self.writes(now, requests)?,
             Input::Disconnected(connection) => {
-                if let Some(connection) = self.core.clients.connections.remove(connection) {
+                if let Some(connection) = self.state.clients.connections.remove(connection) {
                     self.disconnected(&connection);
                 }
             }
             Input::Durable(durable) => {
-                self.core.log_synced(now, durable);
+                self.state.log_synced(now, durable);
                 match &mut self.role {
-                    Role::Standalone(_) => self.core.commit(self.core.log.durable.zxid()),
-                    Role::Leading(leader) => leader.log_synced(&mut self.core, now),
-                    Role::Following(learner) => learner.log_synced(&mut self.core, now),
+                    Role::Standalone(_) => self.state.commit(self.state.log.durable.zxid()),
+                    Role::Leading(leader) => leader.log_synced(&mut self.state, now),
+                    Role::Following(learner) => learner.log_synced(&mut self.state, now),
                     Role::WindingUp { .. } | Role::Looking { .. } => {}
                 }
             }
             Input::DiskFull { is_full } => self.disk_full(is_full)?,
             Input::SnapshotSent { snapshot, is_complete } => {
-                let learner = self.core.end_walk(snapshot);
+                let learner = self.state.end_walk(snapshot);
                 if !is_complete && let Some(link) = learner {
                     self.close_learner(link, "the snapshot could not be sent");
                 }
             }
             Input::SnapshotWritten { snapshot, durable } => {
-                self.core.snapshot_written(snapshot, durable);
+                self.state.snapshot_written(snapshot, durable);
                 if let Role::Following(learner) = &mut self.role {
-                    learner.snapshot_written(&mut self.core, now)?;
+                    learner.snapshot_written(&mut self.state, now)?;
                 }
             }
-            Input::LogFileFull => self.core.outbox.after_log(Output::RollLog),
+            Input::LogFileFull => self.state.outbox.after_log(Output::RollLog),
             Input::EpochWritten(file, epoch) => {
-                self.core.epoch_written(file, epoch);
+                self.state.epoch_written(file, epoch);
                 match &mut self.role {
-                    Role::Leading(leader) => leader.epoch_written(&mut self.core, now, file)?,
-                    Role::Following(learner) => learner.epoch_written(&mut self.core, now, file, epoch),
+                    Role::Leading(leader) => leader.epoch_written(&mut self.state, now, file)?,
+                    Role::Following(learner) => learner.epoch_written(&mut self.state, now, file, epoch),
                     Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
                 }
             }
             Input::LearnerConnected(link, proof) => match self.role.master() {
-                LearnerMaster::Leader(leader) => leader.learner_connected(&mut self.core, now, link, proof),
-                LearnerMaster::ObserverMaster(master) => master.connected(&mut self.core, now, link, proof),
-                LearnerMaster::Nobody => self.core.outbox.close_learner(link),
+                LearnerMaster::Leader(leader) => leader.learner_connected(&mut self.state, now, link, proof),
+                LearnerMaster::ObserverMaster(master) => master.connected(&mut self.state, now, link, proof),
+                LearnerMaster::Nobody => self.state.outbox.close_learner(link),
             },
             Input::LearnerProved(link, proof) => match self.role.master() {
-                LearnerMaster::Leader(leader) => leader.learner_proved(&mut self.core, now, link, proof),
-                LearnerMaster::ObserverMaster(master) => master.proved(&mut self.core, link, proof),
+                LearnerMaster::Leader(leader) => leader.learner_proved(&mut self.state, now, link, proof),
+                LearnerMaster::ObserverMaster(master) => master.proved(&mut self.state, link, proof),
                 LearnerMaster::Nobody => {}
             },
             Input::LearnerAtConfiguredAddress(link) => {
@@ -291,38 +295,38 @@ impl QuorumPeer {
                 }
             }
             Input::FromLearner(link, packets) => match &mut self.role {
-                Role::Leading(leader) => leader.learner_packets(&mut self.core, now, link, packets)?,
-                Role::Following(learner) => learner.observer_packets(&mut self.core, now, link, packets),
+                Role::Leading(leader) => leader.learner_packets(&mut self.state, now, link, packets)?,
+                Role::Following(learner) => learner.observer_packets(&mut self.state, now, link, packets),
                 Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
             },
             Input::SnapshotProgress(link) => match self.role.master() {
-                LearnerMaster::Leader(leader) => leader.snapshot_progress(&self.core, now, link),
+                LearnerMaster::Leader(leader) => leader.snapshot_progress(&self.state, now, link),
                 LearnerMaster::ObserverMaster(master) => master.snapshot_progress(now, link),
                 LearnerMaster::Nobody => {}
             },
             Input::LearnerGone(link) => match self.role.master() {
-                LearnerMaster::Leader(leader) => leader.learner_gone(&mut self.core, link),
-                LearnerMaster::ObserverMaster(master) => master.gone(&mut self.core, link),
+                LearnerMaster::Leader(leader) => leader.learner_gone(&mut self.state, link),
+                LearnerMaster::ObserverMaster(master) => master.gone(&mut self.state, link),
                 LearnerMaster::Nobody => {}
             },
             Input::LogRead(link, txns) => match self.role.master() {
-                LearnerMaster::Leader(leader) => leader.log_read(&mut self.core, link, txns),
-                LearnerMaster::ObserverMaster(master) => master.log_read(&mut self.core, link, txns),
+                LearnerMaster::Leader(leader) => leader.log_read(&mut self.state, link, txns),
+                LearnerMaster::ObserverMaster(master) => master.log_read(&mut self.state, link, txns),
                 LearnerMaster::Nobody => {}
             },
             Input::LeaderConnected(link) => {
                 if let Role::Following(learner) = &mut self.role {
-                    learner.leader_connected(&mut self.core, now, link);
+                    learner.leader_connected(&mut self.state, now, link);
                 }
             }
             Input::FromLeader(link, messages) => {
                 if let Role::Following(learner) = &mut self.role {
-                    learner.leader_messages(&mut self.core, now, link, messages)?;
+                    learner.leader_messages(&mut self.state, now, link, messages)?;
                 }
             }
             Input::LeaderGone(link) => {
                 if let Role::Following(learner) = &mut self.role {
-                    learner.leader_gone(&mut self.core, now, link)?;
+                    learner.leader_gone(&mut self.state, now, link)?;
                 }
             }
             Input::LeaderUnreadable(link, reason) => {
@@ -331,27 +335,27 @@ impl QuorumPeer {
                 }
             }
             Input::Truncated(Some(reloaded)) => {
-                self.core.take_truncated(now, *reloaded);
+                self.state.take_truncated(now, *reloaded);
                 self.truncated(now, Truncation::Done)?;
             }
             Input::LogTruncated(Some(durable)) => {
-                self.core.log_truncated(now, durable);
+                self.state.log_truncated(now, durable);
                 self.truncated(now, Truncation::Done)?;
             }
             Input::Truncated(None) | Input::LogTruncated(None) => self.truncated(now, Truncation::Impossible)?,
             Input::Notified(from, notification, proof) => self.notified(now, from, &notification, &proof)?,
             Input::Reachable { server, is_reachable } => {
-                self.core.members.set_at_configured_address(server, false);
+                self.state.members.set_at_configured_address(server, false);
                 match &mut self.election {
-                    Some(election) if is_reachable => election.connected(server, self.core.membership()),
+                    Some(election) if is_reachable => election.connected(server, self.state.membership()),
                     Some(election) => election.unreachable(server),
                     None => {}
                 }
             }
-            Input::ElectionAtConfiguredAddress(server) => self.core.members.set_at_configured_address(server, true),
+            Input::ElectionAtConfiguredAddress(server) => self.state.members.set_at_configured_address(server, true),
             Input::PeerInputPaused => {
-                self.core.pauses.note_pause(now);
-                self.core.detector.backlogged_at = Some(now.instant);
+                self.state.pauses.note_pause(now);
+                self.state.detector.backlogged_at = Some(now.instant);
             }
             Input::Restore(load) => self.restore(load)?,
             Input::Oracle(answer) => self.oracle_answered(now, answer)?,
@@ -359,14 +363,14 @@ impl QuorumPeer {
             Input::NewSettings(new) => self.change_settings(*new),
             Input::CloseSession(session) => self.close_session(now, session)?,
             Input::MoveLeader(wanted) => {
-                self.move_leader(now, MoveRequest { asker: self.core.me(), wanted, is_dry_run: false })
+                self.move_leader(now, MoveRequest { asker: self.state.me(), wanted, is_dry_run: false })
             }
             Input::CheckLeaderMove(wanted) => {
-                self.move_leader(now, MoveRequest { asker: self.core.me(), wanted, is_dry_run: true })
+                self.move_leader(now, MoveRequest { asker: self.state.me(), wanted, is_dry_run: true })
             }
             Input::Tick => self.tick(now)?,
             Input::Stop => {
-                self.core.stopping = true;
+                self.state.stopping = true;
                 self.stop_by = Some(now.instant + STOP_TIMEOUT);
             }
         }
@@ -375,70 +379,70 @@ impl QuorumPeer {
 
     fn close_learner(&mut self, link: LinkId, reason: &str) {
         match self.role.master() {
-            LearnerMaster::Leader(leader) => leader.close(&mut self.core, link, reason),
-            LearnerMaster::ObserverMaster(master) => master.close(&mut self.core, link, reason),
+            LearnerMaster::Leader(leader) => leader.close(&mut self.state, link, reason),
+            LearnerMaster::ObserverMaster(master) => master.close(&mut self.state, link, reason),
             LearnerMaster::Nobody => {}
         }
     }
 
     fn connect(&mut self, now: Now, connection: &Arc<ClientConnection>, request: &SessionRequest) -> Outcome {
-        let core = &mut self.core;
+        let state = &mut self.state;
         // Apache closes the session's connection first (CL-10), which would let any client disconnect any other.
-        let has_secret = core.database.read().auth().has_session_secret();
-        if has_secret && request.session != SessionId::NONE && !core.has_password(request) {
-            self.core.outbox.refuse_client(connection, ServiceMode::ReadWrite.flag_for(request));
+        let has_secret = state.database.read().auth().has_session_secret();
+        if has_secret && request.session != SessionId::NONE && !state.has_password(request) {
+            self.state.outbox.refuse_client(connection, ServiceMode::ReadWrite.flag_for(request));
             return Ok(());
         }
         connection.set_accepts_read_only(request.read_only == Some(true));
         if request.session != SessionId::NONE && self.election.is_some() {
             connection.require_claim();
         }
-        core.abort_held(request.session);
+        state.abort_held(request.session);
         match &mut self.role {
-            Role::Standalone(standalone) => standalone.coordinator.connect(core, now, connection, request)?,
-            Role::Leading(leader) => leader.connect(core, now, connection, request)?,
-            Role::Following(learner) => learner.connect(core, now, connection, request),
-            Role::Looking { read_only: Some(read_only), .. } => read_only.connect(core, now, connection, request),
-            Role::WindingUp { .. } | Role::Looking { .. } => self.core.outbox.abort_client(connection),
+            Role::Standalone(standalone) => standalone.coordinator.connect(state, now, connection, request)?,
+            Role::Leading(leader) => leader.connect(state, now, connection, request)?,
+            Role::Following(learner) => learner.connect(state, now, connection, request),
+            Role::Looking { read_only: Some(read_only), .. } => read_only.connect(state, now, connection, request),
+            Role::WindingUp { .. } | Role::Looking { .. } => self.state.outbox.abort_client(connection),
         }
         Ok(())
     }
 
     fn writes(&mut self, now: Now, mut requests: Vec<WriteRequest>) -> Outcome {
-        self.core.defer_held_writes(&mut requests);
+        self.state.defer_held_writes(&mut requests);
         match &mut self.role {
-            Role::Standalone(standalone) => standalone.writes(&mut self.core, now, requests),
-            Role::Leading(leader) => leader.writes(&mut self.core, now, requests),
+            Role::Standalone(standalone) => standalone.writes(&mut self.state, now, requests),
+            Role::Leading(leader) => leader.writes(&mut self.state, now, requests),
             Role::Following(learner) => {
-                learner.writes(&mut self.core, now, requests);
+                learner.writes(&mut self.state, now, requests);
                 Ok(())
             }
             Role::Looking { read_only: Some(read_only), .. } => {
-                read_only.writes(&mut self.core, now, requests);
+                read_only.writes(&mut self.state, now, requests);
                 Ok(())
             }
             Role::WindingUp { .. } | Role::Looking { .. } => {
-                self.core.outbox.drop_requests(&requests);
+                self.state.outbox.drop_requests(&requests);
                 Ok(())
             }
         }
     }
 
     fn truncated(&mut self, now: Now, truncation: Truncation) -> Outcome {
-        self.core.disk_work_done();
+        self.state.disk_work_done();
         let Role::Following(learner) = &mut self.role else { return Ok(()) };
-        learner.truncated(&mut self.core, now, truncation)
+        learner.truncated(&mut self.state, now, truncation)
     }
 
     /// Whether this server has to notice its own pauses: it expires sessions, or judges the silence of other servers.
     fn watches_time(&self) -> bool {
         let has_sessions = |sessions: Option<&Sessions>| sessions.is_some_and(|sessions| !sessions.is_empty());
-        let judges_silence = self.core.role_status.epoch > 0 || matches!(self.role, Role::Following(_));
+        let judges_silence = self.state.role_status.epoch > 0 || matches!(self.role, Role::Following(_));
         if judges_silence {
             return true;
         }
         // The expiry of a global session is a txn, which a full disk cannot take.
-        let expires_global_sessions = has_sessions(self.sessions()) && !self.core.disk_full;
+        let expires_global_sessions = has_sessions(self.sessions()) && !self.state.disk_full;
         expires_global_sessions || has_sessions(self.local_sessions().map(LocalSessions::sessions))
     }
 
@@ -463,8 +467,8 @@ impl QuorumPeer {
     /// A standalone server waits for space on its disk. A member of an ensemble ends its role: it cannot log, so it cannot
     /// acknowledge anything.
     fn disk_full(&mut self, full: bool) -> Outcome {
-        self.core.disk_full = full;
-        self.core.database.write().timeline.interrupt();
+        self.state.disk_full = full;
+        self.state.database.write().timeline.interrupt();
         if full && matches!(self.role, Role::Leading(_) | Role::Following(_)) {
             return Err(Leave::because("the disk of dataDir or dataLogDir is full"));
         }
@@ -472,26 +476,26 @@ impl QuorumPeer {
     }
 
     fn oracle_answered(&mut self, now: Now, answer: OracleAnswer) -> Outcome {
-        let has_changed_quorums = self.core.note_oracle(now, answer);
+        let has_changed_quorums = self.state.note_oracle(now, answer);
         if has_changed_quorums && let Role::Leading(leader) = &mut self.role {
-            return leader.oracle_changed(&mut self.core, now);
+            return leader.oracle_changed(&mut self.state, now);
         }
         Ok(())
     }
 
     fn tick(&mut self, now: Now) -> Outcome {
         self.explain_no_service(now);
-        self.core.report_repairs(now);
-        self.core.expire_held(now);
+        self.state.report_repairs(now);
+        self.state.expire_held(now);
         match &mut self.role {
-            Role::Standalone(standalone) => standalone.coordinator.tick(&mut self.core, now, |_| true),
-            Role::Leading(leader) => leader.tick(&mut self.core, now),
-            Role::Following(learner) => learner.tick(&mut self.core, now),
+            Role::Standalone(standalone) => standalone.coordinator.tick(&mut self.state, now, |_| true),
+            Role::Leading(leader) => leader.tick(&mut self.state, now),
+            Role::Following(learner) => learner.tick(&mut self.state, now),
             Role::Looking { read_only_at, read_only } => {
                 if let Some(read_only) = read_only {
-                    read_only.local.expire(&mut self.core, now);
+                    read_only.local.expire(&mut self.state, now);
                 } else if read_only_at.is_some_and(|at| at <= now.instant) {
-                    *read_only = Some(Box::new(ReadOnlyService::begin(&mut self.core, now)));
+                    *read_only = Some(Box::new(ReadOnlyService::begin(&mut self.state, now)));
                 }
                 Ok(())
             }
@@ -509,33 +513,33 @@ impl QuorumPeer {
     /// Does what is due after every input.
     fn settle(&mut self, now: Now) {
         match &mut self.role {
-            Role::Standalone(standalone) => standalone.apply(&mut self.core, now),
+            Role::Standalone(standalone) => standalone.apply(&mut self.state, now),
             Role::Leading(leader) => {
-                if leader.needs_review(&self.core) {
-                    leader.commit(&mut self.core, now);
+                if leader.needs_review(&self.state) {
+                    leader.commit(&mut self.state, now);
                 }
-                leader.confirm(&mut self.core, now);
-                leader.apply(&mut self.core, now);
-                leader.hand_over(&mut self.core, now);
-                leader.send_proposals(&mut self.core);
-                leader.announce_flush(&mut self.core);
+                leader.confirm(&mut self.state, now);
+                leader.apply(&mut self.state, now);
+                leader.hand_over(&mut self.state, now);
+                leader.send_proposals(&mut self.state);
+                leader.announce_flush(&mut self.state);
             }
-            Role::Following(learner) => learner.apply(&mut self.core, now),
+            Role::Following(learner) => learner.apply(&mut self.state, now),
             Role::WindingUp { .. } if self.election.is_none() => self.try_restore(now),
             Role::WindingUp { .. } => self.try_look(now),
             Role::Looking { .. } => {}
         }
         self.elect(now);
-        self.core.outbox.send_packets();
-        self.core.snapshots.note_time(now);
-        self.core.begin_due_snapshot();
+        self.state.outbox.send_packets();
+        self.state.snapshots.note_time(now);
+        self.state.begin_due_snapshot();
         let epoch = match &self.role {
             Role::Leading(leader) => leader.epoch(),
             Role::Following(learner) => learner.epoch(),
             Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => None,
         };
         if let Some(election) = &mut self.election {
-            self.core.update_detector(now);
+            self.state.update_detector(now);
             self.no_service.note(now, epoch.is_some());
             if let Some(epoch) = epoch {
                 election.epoch_began(epoch);
@@ -546,12 +550,12 @@ impl QuorumPeer {
 
 impl StateMachine for QuorumPeer {
     fn handle(&mut self, now: Now, input: Input) {
-        let gap_max = if self.watches_time() { Some(self.core.input_gap_max()) } else { None };
-        if self.core.pauses.note_input(now, gap_max) {
-            self.core.restart_timeline(self.core.role_status.is_writable());
+        let gap_max = if self.watches_time() { Some(self.state.input_gap_max()) } else { None };
+        if self.state.pauses.note_input(now, gap_max) {
+            self.state.restart_timeline(self.state.role_status.is_writable());
         }
         // No input may be handled under an answer of the oracle that has expired.
-        let has_oracle_expired = self.core.members.oracle_answer.is_some_and(|answer| answer.has_expired(now));
+        let has_oracle_expired = self.state.members.oracle_answer.is_some_and(|answer| answer.has_expired(now));
         if has_oracle_expired && !matches!(input, Input::Oracle(_)) {
             self.handle(now, Input::Oracle(OracleAnswer::No));
         }
@@ -559,41 +563,41 @@ impl StateMachine for QuorumPeer {
             if self.election.is_some() || self.to_restore.is_some() {
                 self.wind_up(now, leave);
             } else {
-                self.core.outbox.push(Output::Fail(leave.reason));
+                self.state.outbox.push(Output::Fail(leave.reason));
             }
         }
         self.settle(now);
     }
 
     fn wake_clients(&mut self) {
-        self.core.outbox.wake.drain(..).for_each(std::task::Waker::wake);
+        self.state.outbox.wake.drain(..).for_each(std::task::Waker::wake);
     }
 
     fn poll_output(&mut self) -> Option<Output> {
-        self.core.outbox.poll()
+        self.state.outbox.poll()
     }
 
     fn next_deadline(&self) -> Option<Instant> {
         let election = self.election.as_ref().and_then(Election::next_deadline);
         let role = match &self.role {
-            Role::Standalone(standalone) => standalone.coordinator.next_deadline(&self.core),
-            Role::Leading(leader) => Some(leader.next_deadline(&self.core)),
-            Role::Following(learner) => learner.next_deadline(&self.core),
-            Role::WindingUp { not_before, .. } if self.election.is_some() && self.core.is_settled() => {
+            Role::Standalone(standalone) => standalone.coordinator.next_deadline(&self.state),
+            Role::Leading(leader) => Some(leader.next_deadline(&self.state)),
+            Role::Following(learner) => learner.next_deadline(&self.state),
+            Role::WindingUp { not_before, .. } if self.election.is_some() && self.state.is_settled() => {
                 Some(*not_before)
             }
             Role::WindingUp { .. } => None,
             Role::Looking { read_only_at, read_only: None } => *read_only_at,
-            Role::Looking { read_only: Some(read_only), .. } => read_only.local.next_deadline(&self.core),
+            Role::Looking { read_only: Some(read_only), .. } => read_only.local.next_deadline(&self.state),
         };
         // Regular ticks let a longer gap between two inputs show that the process stood still.
         let pulse = if self.watches_time() {
-            Some(self.core.pauses.last_input_at() + self.core.input_gap_max() / 2)
+            Some(self.state.pauses.last_input_at() + self.state.input_gap_max() / 2)
         } else {
             None
         };
-        let held = self.core.clients.held.next_deadline();
-        let snapshot = self.core.snapshots.next_deadline();
+        let held = self.state.clients.held.next_deadline();
+        let snapshot = self.state.snapshots.next_deadline();
         [election, role, pulse, held, snapshot, self.stop_by, self.no_service.next_deadline()]
             .into_iter()
             .flatten()

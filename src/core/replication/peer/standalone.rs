@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::core::Core;
 use super::leave::{Leave, Outcome};
 use super::role_status::{Mode, RoleStatus};
+use super::state::PeerState;
 use super::write_coordinator::WriteCoordinator;
 use crate::database::pipeline::WriteRequest;
 use crate::metrics::AdvancedSummary;
@@ -18,24 +18,24 @@ pub(super) struct Standalone {
 
 impl Standalone {
     /// Begins to serve. Everything in the log is committed.
-    pub(super) fn begin(core: &mut Core, now: Now) -> Result<Self, Leave> {
-        let last = core.log.last;
-        core.commit(last);
-        let mut coordinator = WriteCoordinator::begin(core, now, last);
-        coordinator.close_orphans(core, now)?;
-        core.fork_if_written();
-        core.report_status(RoleStatus { mode: Mode::Standalone, serves: true, since: last, ..RoleStatus::default() });
+    pub(super) fn begin(peer: &mut PeerState, now: Now) -> Result<Self, Leave> {
+        let last = peer.log.last;
+        peer.commit(last);
+        let mut coordinator = WriteCoordinator::begin(peer, now, last);
+        coordinator.close_orphans(peer, now)?;
+        peer.fork_if_written();
+        peer.report_status(RoleStatus { mode: Mode::Standalone, serves: true, since: last, ..RoleStatus::default() });
         Ok(Self { coordinator })
     }
 
-    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) -> Outcome {
+    pub(super) fn writes(&mut self, peer: &mut PeerState, now: Now, requests: Vec<WriteRequest>) -> Outcome {
         // There are no followers, and a sync needs no round of confirmation.
-        self.coordinator.writes(core, now, requests, &BTreeSet::new(), 0)
+        self.coordinator.writes(peer, now, requests, &BTreeSet::new(), 0)
     }
 
     /// Applies what is committed, and sends the responses to clients.
-    pub(super) fn apply(&mut self, core: &mut Core, now: Now) {
-        core.fork_if_written();
-        self.coordinator.apply(core, now, &[AdvancedSummary::propagation_latency]);
+    pub(super) fn apply(&mut self, peer: &mut PeerState, now: Now) {
+        peer.fork_if_written();
+        self.coordinator.apply(peer, now, &[AdvancedSummary::propagation_latency]);
     }
 }

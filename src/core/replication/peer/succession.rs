@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use super::core::Core;
 use super::learner_handler::{LearnerHandler, LearnerHandlers};
+use super::state::PeerState;
 use crate::backoff::Backoff;
 use crate::replication::zab::{Ensemble, Rank};
 use crate::time::{Instant, Millis, Now};
@@ -13,24 +13,24 @@ use crate::wire::ids::Sid;
 const WAIT_FACTOR_MAX: u64 = 64;
 
 /// How long a leader that does not stop pauses writes for its successor. A follower that owes an ACK for longer is behind.
-pub(super) fn pause_max(core: &Core) -> Millis {
-    core.peer_timeout() * 2 / 3
+pub(super) fn pause_max(peer: &PeerState) -> Millis {
+    peer.peer_timeout() * 2 / 3
 }
 
-fn is_heard(learner: &LearnerHandler, core: &Core, now: Now) -> bool {
-    now.instant <= learner.heard_at + core.peer_timeout()
+fn is_heard(learner: &LearnerHandler, peer: &PeerState, now: Now) -> bool {
+    now.instant <= learner.heard_at + peer.peer_timeout()
 }
 
 /// Whether a learner serves, and is neither silent nor behind.
-pub(super) fn keeps_up(learner: &LearnerHandler, core: &Core, now: Now) -> bool {
-    learner.is_serving() && is_heard(learner, core, now) && learner.lag(now.instant) <= pause_max(core)
+pub(super) fn keeps_up(learner: &LearnerHandler, peer: &PeerState, now: Now) -> bool {
+    learner.is_serving() && is_heard(learner, peer, now) && learner.lag(now.instant) <= pause_max(peer)
 }
 
 /// How often this server has recently handed over to another by itself. An attempt that succeeded counts too: if another is needed
 /// soon, that server did not last as the leader.
-pub(super) fn recent_attempts(core: &Core, now: Now, sid: Sid) -> Backoff {
-    let mut attempts = core.attempts.get(&sid).copied().unwrap_or_default();
-    attempts.forget_after(4 * WAIT_FACTOR_MAX * core.sync_limit(), now.instant);
+pub(super) fn recent_attempts(peer: &PeerState, now: Now, sid: Sid) -> Backoff {
+    let mut attempts = peer.attempts.get(&sid).copied().unwrap_or_default();
+    attempts.forget_after(4 * WAIT_FACTOR_MAX * peer.sync_limit(), now.instant);
     attempts
 }
 
@@ -56,7 +56,7 @@ pub(super) enum Successor {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Succession<'a> {
     pub(super) learners: &'a LearnerHandlers,
-    pub(super) core: &'a Core,
+    pub(super) peer: &'a PeerState,
     pub(super) now: Now,
 }
 
@@ -64,7 +64,7 @@ impl<'a> Succession<'a> {
     /// The learners that would follow HANDOVER. Apache servers do not understand it.
     fn told(self) -> impl Iterator<Item = &'a LearnerHandler> {
         let is_told = move |learner: &&LearnerHandler| {
-            learner.is_serving() && learner.features.is_zkd() && is_heard(learner, self.core, self.now)
+            learner.is_serving() && learner.features.is_zkd() && is_heard(learner, self.peer, self.now)
         };
         self.learners.values().filter(is_told)
     }
@@ -72,18 +72,18 @@ impl<'a> Succession<'a> {
     /// The followers that would follow HANDOVER and may lead.
     fn candidates(self) -> impl Iterator<Item = (Sid, &'a LearnerHandler)> {
         let followers = self.told().filter_map(|learner| Some((learner.follower()?, learner)));
-        followers.filter(move |(sid, _)| self.core.members().may_lead(*sid))
+        followers.filter(move |(sid, _)| self.peer.members().may_lead(*sid))
     }
 
     fn has_all(self, learner: &LearnerHandler) -> bool {
-        learner.acked >= self.core.log.last
+        learner.acked >= self.peer.log.last
     }
 
     /// Whether the learners that would follow HANDOVER, and for which `counts` is true, are a quorum.
     fn is_quorum(self, own_vote: OwnVote, counts: impl Fn(&LearnerHandler) -> bool) -> bool {
         let with_me = own_vote == OwnVote::Included;
         let is_in = |sid| self.told().any(|learner| learner.sid == Some(sid) && counts(learner));
-        self.core.members().is_quorum(|sid| if sid == self.core.me() { with_me } else { is_in(sid) })
+        self.peer.members().is_quorum(|sid| if sid == self.peer.me() { with_me } else { is_in(sid) })
     }
 
     /// H1: the best of the candidates for which `is_eligible` is true.
@@ -91,14 +91,14 @@ impl<'a> Succession<'a> {
     /// It prefers the server that the fewest learners have removed from their static configurations. That change ends only under
     /// a leader that has the new configuration, and until then the removed voters cannot be stopped.
     fn best(self, is_eligible: impl Fn(Sid, &LearnerHandler) -> bool) -> Option<(Sid, &'a LearnerHandler)> {
-        let Self { core, now, .. } = self;
+        let Self { peer, now, .. } = self;
         let removals = |sid| {
-            self.told().filter_map(|learner| learner.sid).filter(|at| core.members.is_removed_at(*at, sid)).count()
+            self.told().filter_map(|learner| learner.sid).filter(|at| peer.members.is_removed_at(*at, sid)).count()
         };
         self.candidates().filter(|(sid, learner)| is_eligible(*sid, learner)).max_by_key(|&(sid, learner)| {
-            let Rank { is_available, priority } = core.rank(sid);
+            let Rank { is_available, priority } = peer.rank(sid);
             // The criteria, the most important first.
-            (keeps_up(learner, core, now), is_available, Reverse(removals(sid)), priority, sid)
+            (keeps_up(learner, peer, now), is_available, Reverse(removals(sid)), priority, sid)
         })
     }
 
@@ -118,7 +118,7 @@ impl<'a> Succession<'a> {
     /// which began with the pause: without writes, nothing else shows that they still run.
     pub(super) fn for_move(self, successor: Sid, round: u64) -> Successor {
         let is_ready = |learner: &LearnerHandler| self.has_all(learner) && learner.answered_round >= round;
-        let own_vote = if self.core.is_log_synced() { OwnVote::Included } else { OwnVote::Excluded };
+        let own_vote = if self.peer.is_log_synced() { OwnVote::Included } else { OwnVote::Excluded };
         match self.candidates().find(|(sid, _)| *sid == successor) {
             Some((_, learner)) if is_ready(learner) && self.is_quorum(own_vote, is_ready) => {
                 Successor::Ready(successor)
@@ -130,8 +130,8 @@ impl<'a> Succession<'a> {
 
     /// H3: why a leader that stays cannot hand over to this server now.
     fn obstacle(self, sid: Sid) -> Option<String> {
-        let Self { core, now, .. } = self;
-        let members = core.members();
+        let Self { peer, now, .. } = self;
+        let members = peer.members();
         let learner = self.learners.values().find(|learner| learner.sid == Some(sid));
         let what = match learner {
             _ if members.server(sid).is_none() => "is not a member of the ensemble",
@@ -141,13 +141,13 @@ impl<'a> Succession<'a> {
             Some(learner) if !learner.features.is_zkd() => "runs Apache ZooKeeper, which cannot take over",
             Some(learner) if learner.is_observer() => "is connected as an observer, and only a voter can lead",
             Some(learner) if !learner.is_serving() => "is behind: it is still synchronising with the leader",
-            Some(learner) if !is_heard(learner, core, now) => "does not respond to the leader",
-            Some(learner) if !learner.features.has_cards() || core.card(sid).is_none() => {
+            Some(learner) if !is_heard(learner, peer, now) => "does not respond to the leader",
+            Some(learner) if !learner.features.has_cards() || peer.card(sid).is_none() => {
                 "runs an earlier release of zkd, which cannot take over"
             }
-            Some(_) if core.is_draining(sid) => "is draining",
-            Some(learner) if !keeps_up(learner, core, now) => "is behind: it is slow to acknowledge writes",
-            Some(_) if !self.is_quorum(OwnVote::Included, |learner| keeps_up(learner, core, now)) => {
+            Some(_) if peer.is_draining(sid) => "is draining",
+            Some(learner) if !keeps_up(learner, peer, now) => "is behind: it is slow to acknowledge writes",
+            Some(_) if !self.is_quorum(OwnVote::Included, |learner| keeps_up(learner, peer, now)) => {
                 "would not get a quorum at once: too few voters run zkd and keep up with the leader"
             }
             Some(_) => return None,
@@ -157,7 +157,7 @@ impl<'a> Succession<'a> {
 
     /// The successor for an operator's request, or why there is none.
     pub(super) fn for_operator(self, wanted: Option<Sid>) -> Result<Sid, String> {
-        let core = self.core;
+        let peer = self.peer;
         let best = || self.best(|sid, _| self.obstacle(sid).is_none()).map(|(sid, _)| sid);
         let successor = wanted.or_else(best).ok_or_else(|| self.why_nobody())?;
         if let Some(obstacle) = self.obstacle(successor) {
@@ -165,13 +165,13 @@ impl<'a> Succession<'a> {
         }
         // H5: a server with a higher rank would take the leadership back at once.
         let rivals = self.candidates().map(|(sid, _)| sid).filter(|sid| self.obstacle(*sid).is_none());
-        match rivals.chain([core.me()]).max_by_key(|sid| core.rank(*sid)) {
-            Some(rival) if core.rank(rival) > core.rank(successor) => Err(format!(
+        match rivals.chain([peer.me()]).max_by_key(|sid| peer.rank(*sid)) {
+            Some(rival) if peer.rank(rival) > peer.rank(successor) => Err(format!(
                 "server {} has leaderPriority {}, so server {rival} with leaderPriority {} would take the leadership from \
                  it; drain server {rival}, or change the priorities",
                 successor.0,
-                core.rank(successor).priority,
-                core.rank(rival).priority,
+                peer.rank(successor).priority,
+                peer.rank(rival).priority,
                 rival = rival.0,
             )),
             Some(_) | None => Ok(successor),
@@ -181,7 +181,7 @@ impl<'a> Succession<'a> {
     fn why_nobody(self) -> String {
         /// Keeps the text within the limit of the packet MOVE.
         const REASONS_MAX: usize = 6;
-        let others = self.core.members().voters().filter(|sid| *sid != self.core.me());
+        let others = self.peer.members().voters().filter(|sid| *sid != self.peer.me());
         let reasons: Vec<_> = others.filter_map(|sid| self.obstacle(sid)).take(REASONS_MAX).collect();
         if reasons.is_empty() {
             return "the leader is the only voter".to_owned();
@@ -191,22 +191,22 @@ impl<'a> Succession<'a> {
 
     /// H4: the server to which this leader should hand over by itself, because it is draining or has a lower priority.
     pub(super) fn preferred(self) -> Option<Sid> {
-        let Self { core, now, .. } = self;
+        let Self { peer, now, .. } = self;
         let is_due = |sid, learner: &LearnerHandler| {
-            let attempts = recent_attempts(core, now, sid);
+            let attempts = recent_attempts(peer, now, sid);
             let factor = attempts.factor(WAIT_FACTOR_MAX);
             let attempted_at = attempts.last_failure();
-            if core.is_draining(core.me()) {
-                return attempted_at.is_none_or(|at| now.instant >= at + factor * core.config.settings.tick());
+            if peer.is_draining(peer.me()) {
+                return attempted_at.is_none_or(|at| now.instant >= at + factor * peer.config.settings.tick());
             }
             let has_waited = |since: Instant| {
                 let from = attempted_at.map_or(since, |at| at.max(since));
-                now.instant >= from + factor * core.sync_limit()
+                now.instant >= from + factor * peer.sync_limit()
             };
             // A rolling change of the static configuration must not be set back.
-            learner.steady_since.is_some_and(has_waited) && !core.members.has_other_voters(sid, core.members())
+            learner.steady_since.is_some_and(has_waited) && !peer.members.has_other_voters(sid, peer.members())
         };
-        let is_better = |sid| core.rank(sid) > core.rank(core.me());
+        let is_better = |sid| peer.rank(sid) > peer.rank(peer.me());
         let best = self.best(|sid, learner| is_better(sid) && is_due(sid, learner) && self.obstacle(sid).is_none());
         best.map(|(sid, _)| sid)
     }
@@ -214,9 +214,9 @@ impl<'a> Succession<'a> {
 
 /// The next leader, if a reconfiguration removes this one: the server with the newest ACK among those that have acknowledged
 /// the reconfiguration.
-pub(super) fn designated_leader(learners: &LearnerHandlers, core: &Core, next: &Ensemble) -> Option<Sid> {
+pub(super) fn designated_leader(learners: &LearnerHandlers, peer: &PeerState, next: &Ensemble) -> Option<Sid> {
     let follows = |learner: &&LearnerHandler| learner.is_synced() && learner.acked >= next.zxid();
     let candidates = learners.values().filter(follows).filter_map(|learner| Some((learner.acked, learner.follower()?)));
-    let eligible = candidates.filter(|(_, sid)| *sid != core.me() && next.may_lead(*sid));
-    eligible.max_by_key(|&(acked, sid)| (acked, core.rank(sid), sid)).map(|(_, sid)| sid)
+    let eligible = candidates.filter(|(_, sid)| *sid != peer.me() && next.may_lead(*sid));
+    eligible.max_by_key(|&(acked, sid)| (acked, peer.rank(sid), sid)).map(|(_, sid)| sid)
 }

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use tracing::warn;
+
 use super::Output;
-use super::core::{Core, HeldSession, ServiceMode, is_claim};
 use super::leave::{Leave, Outcome};
 use super::local_sessions::LocalSessions;
+use super::state::{HeldSession, PeerState, ServiceMode, is_claim};
 use crate::database::pipeline::{
     ClientConnection, Database, InFlightItem, Origin, Prepared, Reaper, Requester, SessionRequest, SyncRequest,
     TxnPreparer, WriteRequest, makes_ephemeral,
@@ -50,164 +52,164 @@ struct Operation<'a> {
     body: &'a [u8],
 }
 
-fn apply_limits(core: &Core, prepare: &mut TxnPreparer, tree: &Tree) {
-    prepare.configure(core.config.prepare());
-    prepare.limit_data(core.data_bytes_max(), tree);
+fn apply_limits(peer: &PeerState, prepare: &mut TxnPreparer, tree: &Tree) {
+    prepare.configure(peer.config.prepare());
+    prepare.limit_data(peer.data_bytes_max(), tree);
 }
 
 impl WriteCoordinator {
     /// Begins after the txn `last`. All sessions get their full timeouts again, and no connection has them yet.
-    pub(super) fn begin(core: &mut Core, now: Now, last: Zxid) -> Self {
-        core.database.write().set_leader_knows_clickhouse(true);
-        core.fit_data_limit_to_tree();
-        let mut sessions = Sessions::new(core.config.settings.tick());
+    pub(super) fn begin(peer: &mut PeerState, now: Now, last: Zxid) -> Self {
+        peer.database.write().set_leader_knows_clickhouse(true);
+        peer.fit_data_limit_to_tree();
+        let mut sessions = Sessions::new(peer.config.settings.tick());
         let prepare = {
-            let database = core.database.read();
+            let database = peer.database.read();
             for (&id, &timeout) in database.sessions() {
                 sessions.track(now, id, timeout).is_inherited = true;
             }
-            let mut prepare = TxnPreparer::new(core.config.prepare(), database.tree(), last);
-            apply_limits(core, &mut prepare, database.tree());
+            let mut prepare = TxnPreparer::new(peer.config.prepare(), database.tree(), last);
+            apply_limits(peer, &mut prepare, database.tree());
             prepare
         };
         Self {
             prepare,
             sessions,
-            local: core.take_local_sessions(),
+            local: peer.take_local_sessions(),
             ended: EndedSessions::default(),
-            reaper: Reaper::new(now, &core.config.settings),
+            reaper: Reaper::new(now, &peer.config.settings),
             expiring: BTreeMap::new(),
             full_disk_bytes: 0,
         }
     }
 
     /// Applies what is committed, and sends the responses to clients.
-    pub(super) fn apply(&mut self, core: &mut Core, now: Now, latencies: &[AdvancedSummary]) {
-        let applied = core.apply(now, core.log.committed, latencies);
-        let last = core.database.read().last_zxid();
+    pub(super) fn apply(&mut self, peer: &mut PeerState, now: Now, latencies: &[AdvancedSummary]) {
+        let applied = peer.apply(now, peer.log.committed, latencies);
+        let last = peer.database.read().last_zxid();
         let changes = self.prepare.applied(last);
         for (counter, count) in [
             (Counter::outstanding_changes_queued, changes.added),
             (Counter::outstanding_changes_removed, changes.removed),
         ] {
             if count > 0 {
-                core.config.metrics.count(counter, count as u64);
+                peer.config.metrics.count(counter, count as u64);
             }
         }
         for session in applied.ended {
             self.expiring.remove(&session);
             if let Some(connection) = self.sessions.remove(session).and_then(|session| session.connection()) {
-                core.close_connection(connection);
+                peer.close_connection(connection);
             }
             if self.local.is_some() {
                 // A learner that is further behind than this has been disconnected.
-                self.ended.insert(now, session, core.init_limit() + 2 * core.sync_limit());
+                self.ended.insert(now, session, peer.init_limit() + 2 * peer.sync_limit());
             }
         }
     }
 
     /// Ends sessions that have ephemerals but are missing in the session table, which should not happen (SE-08).
-    pub(super) fn close_orphans(&mut self, core: &mut Core, now: Now) -> Outcome {
+    pub(super) fn close_orphans(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
         let mut orphans: Vec<_> = {
-            let database = core.database.read();
+            let database = peer.database.read();
             let sessions = database.tree().ephemeral_sessions();
             sessions.filter(|id| !database.sessions().contains_key(id)).collect()
         };
         orphans.sort_unstable();
         for session in orphans {
             warn!(%session, "closing a session that has ephemerals but is not in the session table");
-            let prepared = self.prepare.close_session(now, core.database.read().tree(), session, 0);
-            propose(core, prepared, Origin::NoClientRecorded)?;
+            let prepared = self.prepare.close_session(now, peer.database.read().tree(), session, 0);
+            propose(peer, prepared, Origin::NoClientRecorded)?;
         }
         Ok(())
     }
 
     pub(super) fn connect(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
     ) -> Outcome {
         let needs_disk = request.session == SessionId::NONE;
-        if core.stopping || (needs_disk && core.disk_full) {
-            core.outbox.abort_client(connection);
+        if peer.stopping || (needs_disk && peer.disk_full) {
+            peer.outbox.abort_client(connection);
             return Ok(());
         }
-        let timeout = core.config.session_timeouts().negotiate(request.timeout_ms);
+        let timeout = peer.config.session_timeouts().negotiate(request.timeout_ms);
         let read_only = ServiceMode::ReadWrite.flag_for(request);
         if request.session == SessionId::NONE {
             if let Some(local) = &mut self.local {
-                local.create(core, now, connection, request);
+                local.create(peer, now, connection, request);
                 return Ok(());
             }
-            return self.create_session(core, now, connection, timeout, read_only);
+            return self.create_session(peer, now, connection, timeout, read_only);
         }
         if let Some(local) = &mut self.local
-            && local.reattach(core, now, connection, request)
+            && local.reattach(peer, now, connection, request)
         {
             return Ok(());
         }
         let session = request.session;
-        core.config.metrics.count(Counter::connection_revalidate_count, 1);
+        peer.config.metrics.count(Counter::connection_revalidate_count, 1);
         // The old connection is closed before the password is checked (CL-10).
         let old = self.sessions.get(session).and_then(Session::connection);
-        core.clients.warn_of_takeover(session, old, connection);
+        peer.clients.warn_of_takeover(session, old, connection);
         if let Some(old) = old {
-            core.abort_connection(old);
+            peer.abort_connection(old);
         }
-        if !self.is_alive(session) || !core.has_password(request) {
-            core.outbox.refuse_client(connection, read_only);
+        if !self.is_alive(session) || !peer.has_password(request) {
+            peer.outbox.refuse_client(connection, read_only);
             return Ok(());
         }
-        let tracked = match core.config.ensemble {
+        let tracked = match peer.config.ensemble {
             Some(_) => self.sessions.extend(now, session, timeout),
             None => self.sessions.track(now, session, timeout),
         };
         tracked.owner = Some(SessionOwner::Connection(connection.id));
         // This server may have been deposed since its last confirmation.
-        let leased_from = earliest(now.instant, core.database.read().confirmed_at());
-        core.grant_lease(session, timeout, &tracked.heartbeat, leased_from);
+        let leased_from = earliest(now.instant, peer.database.read().confirmed_at());
+        peer.grant_lease(session, timeout, &tracked.heartbeat, leased_from);
         let needs_claim = connection.take_claim();
         // A standalone server logs no claims. The session's earlier writes are all in flight here, so it only waits for those.
-        let awaits_own_writes = core.config.ensemble.is_none() && core.log.in_flight.has_request_of(session);
+        let awaits_own_writes = peer.config.ensemble.is_none() && peer.log.in_flight.has_request_of(session);
         if needs_claim || awaits_own_writes {
             connection.await_claim();
         }
-        core.open_connection(connection, session, timeout, Arc::clone(&tracked.heartbeat), read_only);
-        core.clients.connections.insert(Arc::clone(connection));
+        peer.open_connection(connection, session, timeout, Arc::clone(&tracked.heartbeat), read_only);
+        peer.clients.connections.insert(Arc::clone(connection));
         if needs_claim {
-            self.awaited_claim(core, now, session, Origin::Claim(Arc::clone(connection)))?;
+            self.awaited_claim(peer, now, session, Origin::Claim(Arc::clone(connection)))?;
         } else if awaits_own_writes {
             let origin = Origin::Claim(Arc::clone(connection));
-            core.log.in_flight.push(InFlightItem::Answer { error: ErrorCode::OK, origin });
+            peer.log.in_flight.push(InFlightItem::Answer { error: ErrorCode::OK, origin });
         }
         Ok(())
     }
 
     fn create_session(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         connection: &Arc<ClientConnection>,
         timeout: SessionTimeout,
         read_only: Option<bool>,
     ) -> Outcome {
-        let session = core.new_session(|id| self.sessions.get(id).is_some());
+        let session = peer.new_session(|id| self.sessions.get(id).is_some());
         let tracked = self.sessions.track(now, session, timeout);
         tracked.owner = Some(SessionOwner::Connection(connection.id));
         let heartbeat = Arc::clone(&tracked.heartbeat);
         heartbeat.grant_lease(now.instant, timeout);
-        core.clients.connections.insert(Arc::clone(connection));
-        let prepared = self.prepare.create_session(now, core.database.read().tree(), session, timeout);
+        peer.clients.connections.insert(Arc::clone(connection));
+        let prepared = self.prepare.create_session(now, peer.database.read().tree(), session, timeout);
         let connection = Arc::clone(connection);
         let origin = Origin::Connect { connection, session, timeout, heartbeat, read_only, asked_at: now.instant };
-        propose(core, prepared, origin)
+        propose(peer, prepared, origin)
     }
 
     /// Takes over the held connections. Like all sessions, theirs get a full timeout from the new leader.
-    pub(super) fn take_held(&mut self, core: &Core, now: Now) {
-        for HeldSession { session, connection, timeout, logged_timeout, heartbeat } in core.held_sessions() {
+    pub(super) fn take_held(&mut self, peer: &PeerState, now: Now) {
+        for HeldSession { session, connection, timeout, logged_timeout, heartbeat } in peer.held_sessions() {
             heartbeat.touch(now.instant);
             let tracked = self.sessions.track(now, session, timeout.max(logged_timeout));
             tracked.owner = Some(SessionOwner::Kept(connection));
@@ -216,26 +218,26 @@ impl WriteCoordinator {
     }
 
     /// Logs that a session's client has reconnected (rule C2 of docs/replication.md).
-    fn claim(&mut self, core: &mut Core, now: Now, tree: &Tree, session: SessionId, origin: Origin) -> Outcome {
-        let prepared = self.prepare.refuse(now, tree, session, core.claim_cxid(), ErrorCode::BAD_ARGUMENTS);
-        propose(core, prepared, origin)
+    fn claim(&mut self, peer: &mut PeerState, now: Now, tree: &Tree, session: SessionId, origin: Origin) -> Outcome {
+        let prepared = self.prepare.refuse(now, tree, session, peer.claim_cxid(), ErrorCode::BAD_ARGUMENTS);
+        propose(peer, prepared, origin)
     }
 
     /// Logs a claim before whose commit the client is not served. So no sync depends on it.
-    fn awaited_claim(&mut self, core: &mut Core, now: Now, session: SessionId, origin: Origin) -> Outcome {
-        let previous = core.log.last;
-        let database = Arc::clone(&core.database);
-        self.claim(core, now, database.read().tree(), session, origin)?;
-        core.log.in_flight.note_claim(previous, core.log.last);
+    fn awaited_claim(&mut self, peer: &mut PeerState, now: Now, session: SessionId, origin: Origin) -> Outcome {
+        let previous = peer.log.last;
+        let database = Arc::clone(&peer.database);
+        self.claim(peer, now, database.read().tree(), session, origin)?;
+        peer.log.in_flight.note_claim(previous, peer.log.last);
         Ok(())
     }
 
     /// Logs the claim of a client that has moved to an Apache server, which makes none. REVALIDATE is answered after its commit.
-    pub(super) fn claim_for_learner(&mut self, core: &mut Core, now: Now, session: SessionId) -> Outcome {
-        self.awaited_claim(core, now, session, Origin::NoClientRecorded)?;
+    pub(super) fn claim_for_learner(&mut self, peer: &mut PeerState, now: Now, session: SessionId) -> Outcome {
+        self.awaited_claim(peer, now, session, Origin::NoClientRecorded)?;
         if let Some(tracked) = self.sessions.get_mut(session) {
             tracked.needs_claim = false;
-            tracked.claimed_at = core.log.last;
+            tracked.claimed_at = peer.log.last;
         }
         Ok(())
     }
@@ -243,7 +245,7 @@ impl WriteCoordinator {
     /// Makes the claim of one of this server's connections, if it has made none yet because its session was local.
     fn claim_here(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         tree: &Tree,
         session: SessionId,
@@ -256,7 +258,7 @@ impl WriteCoordinator {
         if !tracked.accept_from(connection.id) {
             return Ok(());
         }
-        let outcome = self.claim(core, now, tree, session, Origin::Claim(Arc::clone(connection)));
+        let outcome = self.claim(peer, now, tree, session, Origin::Claim(Arc::clone(connection)));
         if outcome.is_err() {
             // The epoch is full, so the claim has to be made under the next leader.
             connection.require_claim();
@@ -268,43 +270,43 @@ impl WriteCoordinator {
     /// until a quorum has confirmed the leader in `round`.
     pub(super) fn writes(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         requests: Vec<WriteRequest>,
         followers: &BTreeSet<Sid>,
         round: u64,
     ) -> Outcome {
-        core.config.metrics.sample(BasicSummary::prep_processor_queue_size, requests.len() as u64);
-        let database = Arc::clone(&core.database);
+        peer.config.metrics.sample(BasicSummary::prep_processor_queue_size, requests.len() as u64);
+        let database = Arc::clone(&peer.database);
         let database = database.read();
         let mut requests = requests.into_iter();
         while let Some(request) = requests.next() {
             let queued = now.since(request.received_at);
-            core.config.metrics.observe(AdvancedSummary::prep_processor_queue_time_ms, queued.0);
-            if core.stopping {
-                core.outbox.drop_request(&request.connection);
+            peer.config.metrics.observe(AdvancedSummary::prep_processor_queue_time_ms, queued.0);
+            if peer.stopping {
+                peer.outbox.drop_request(&request.connection);
                 continue;
             }
-            if let Err(leave) = self.claim_here(core, now, database.tree(), request.session, &request.connection) {
-                core.clients.held.unsent.extend(std::iter::once(request).chain(requests));
+            if let Err(leave) = self.claim_here(peer, now, database.tree(), request.session, &request.connection) {
+                peer.clients.held.unsent.extend(std::iter::once(request).chain(requests));
                 return Err(leave);
             }
             if request.op == OpCode::SYNC {
-                sync(core, request, round, now, &database);
+                sync(peer, request, round, now, &database);
                 continue;
             }
-            match self.prepare_write(core, now, database.tree(), &request, followers) {
+            match self.prepare_write(peer, now, database.tree(), &request, followers) {
                 Some(Prepared::Txn { zxid, body, result_ops, .. }) => {
-                    core.append(zxid, body, Origin::Request { request, result_ops });
+                    peer.append(zxid, body, Origin::Request { request, result_ops });
                 }
                 Some(Prepared::Refused(error)) => {
-                    core.log.in_flight.refuse(error, Origin::of(request), &database, now, &mut core.outbox.wake);
+                    peer.log.in_flight.refuse(error, Origin::of(request), &database, now, &mut peer.outbox.wake);
                 }
                 Some(Prepared::EpochFull) => {
-                    core.clients.held.unsent.extend(std::iter::once(request).chain(requests));
+                    peer.clients.held.unsent.extend(std::iter::once(request).chain(requests));
                     return Err(epoch_is_full());
                 }
-                None => core.outbox.drop_request(&request.connection),
+                None => peer.outbox.drop_request(&request.connection),
             }
         }
         Ok(())
@@ -314,8 +316,8 @@ impl WriteCoordinator {
     ///
     /// A full disk is no reason for an error: client libraries repeat a request only after a connection loss, so a lock whose release
     /// has failed would stay taken. A release is small, and always waits.
-    fn find_room(&mut self, core: &Core, request: &WriteRequest) -> bool {
-        if !core.disk_full {
+    fn find_room(&mut self, peer: &PeerState, request: &WriteRequest) -> bool {
+        if !peer.disk_full {
             self.full_disk_bytes = 0;
             return true;
         }
@@ -334,14 +336,14 @@ impl WriteCoordinator {
     /// `None`: the connection is closed without a response. Its session has moved to another one (CL-58), or the write cannot wait.
     fn prepare_write(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         tree: &Tree,
         request: &WriteRequest,
         followers: &BTreeSet<Sid>,
     ) -> Option<Prepared> {
         let WriteRequest { session, xid, op, ref connection, ref body, ref identities, .. } = *request;
-        if !self.find_room(core, request) {
+        if !self.find_room(peer, request) {
             return None;
         }
         let requester = Requester { session, cxid: xid, identities, is_local: false };
@@ -353,11 +355,11 @@ impl WriteCoordinator {
                 // The end of a local session needs no txn, so it is answered like a refusal.
                 return Some(Prepared::Refused(ErrorCode::OK));
             }
-            if !core.quorum().local_sessions_upgrade || !makes_ephemeral(op, body) {
+            if !peer.quorum().local_sessions_upgrade || !makes_ephemeral(op, body) {
                 let requester = Requester { is_local: true, ..requester };
-                return Some(self.prepare(core, now, tree, requester, Operation { op, body }, followers));
+                return Some(self.prepare(peer, now, tree, requester, Operation { op, body }, followers));
             }
-            if self.upgrade(core, now, tree, session).is_err() {
+            if self.upgrade(peer, now, tree, session).is_err() {
                 return Some(Prepared::EpochFull);
             }
         }
@@ -367,9 +369,9 @@ impl WriteCoordinator {
                     return None;
                 }
                 tracked.closing = op == OpCode::CLOSE_SESSION;
-                Some(self.prepare(core, now, tree, requester, Operation { op, body }, followers))
+                Some(self.prepare(peer, now, tree, requester, Operation { op, body }, followers))
             }
-            Some(_) | None => Some(self.prepare.refuse(now, tree, session, xid, error_without_session(core, op))),
+            Some(_) | None => Some(self.prepare.refuse(now, tree, session, xid, error_without_session(peer, op))),
         }
     }
 
@@ -383,27 +385,27 @@ impl WriteCoordinator {
     }
 
     /// Turns a local session into a global one.
-    fn upgrade(&mut self, core: &mut Core, now: Now, tree: &Tree, session: SessionId) -> Outcome {
+    fn upgrade(&mut self, peer: &mut PeerState, now: Now, tree: &Tree, session: SessionId) -> Outcome {
         let Some(local) = self.local.as_mut().and_then(|local| local.remove(session)) else { return Ok(()) };
         let tracked = self.sessions.track(now, session, local.timeout);
         tracked.owner = local.owner;
         tracked.heartbeat = local.heartbeat;
         tracked.heartbeat.grant_lease(now.instant, local.timeout);
         let prepared = self.prepare.create_session(now, tree, session, local.timeout);
-        propose(core, prepared, Origin::NoClientRecorded)
+        propose(peer, prepared, Origin::NoClientRecorded)
     }
 
     /// A write or a sync of a client of the learner `here`. The caller answers a sync.
     pub(super) fn learner_request(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         here: SessionOwner,
         request: &LearnerRequest,
         followers: &BTreeSet<Sid>,
     ) -> Outcome {
         let LearnerRequest { session, cxid, op, .. } = *request;
-        let database = Arc::clone(&core.database);
+        let database = Arc::clone(&peer.database);
         let database = database.read();
         let tree = database.tree();
         if let Some(tracked) = self.sessions.get_mut(session)
@@ -413,26 +415,26 @@ impl WriteCoordinator {
             tracked.needs_claim = false;
             // Apache servers and earlier releases send no claims, so the leader makes one for them.
             if !is_claim(request) {
-                self.claim(core, now, tree, session, Origin::NoClientRecorded)?;
+                self.claim(peer, now, tree, session, Origin::NoClientRecorded)?;
             }
         }
         if op == OpCode::SYNC {
             return Ok(());
         }
         // Each forwarded request comes back as exactly one txn (zab.md 7).
-        let prepared = match self.prepare_forwarded(core, now, tree, here, request, followers) {
+        let prepared = match self.prepare_forwarded(peer, now, tree, here, request, followers) {
             Prepared::Refused(error) => self.prepare.refuse(now, tree, session, cxid, error),
             prepared => prepared,
         };
-        let previous = core.log.last;
-        propose(core, prepared, Origin::NoClientRecorded)?;
+        let previous = peer.log.last;
+        propose(peer, prepared, Origin::NoClientRecorded)?;
         if is_claim(request) && request.is_awaited_claim() {
-            core.log.in_flight.note_claim(previous, core.log.last);
+            peer.log.in_flight.note_claim(previous, peer.log.last);
         }
         let is_closed_by_operator = op == OpCode::CLOSE_SESSION && cxid == 0;
         if is_closed_by_operator && self.sessions.get(session).is_some() {
             // Its client must not hear of that before it is committed.
-            self.expiring.insert(session, core.log.last);
+            self.expiring.insert(session, peer.log.last);
         }
         Ok(())
     }
@@ -440,7 +442,7 @@ impl WriteCoordinator {
     /// Checks the session of a write that the learner `here` has forwarded, and makes its txn.
     fn prepare_forwarded(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         tree: &Tree,
         here: SessionOwner,
@@ -464,34 +466,34 @@ impl WriteCoordinator {
         let requester = Requester { session, cxid, identities, is_local: false };
         let operation = Operation { op, body };
         // With local sessions, only the server that has created a session may know it.
-        let maybe_local = self.local.is_some() && !session.is_from(core.me()) && !self.ended.contains(session);
+        let maybe_local = self.local.is_some() && !session.is_from(peer.me()) && !self.ended.contains(session);
         match self.sessions.get_mut(session) {
             Some(tracked) if !tracked.closing => {
                 if let Some(SessionOwner::Kept(connection)) = tracked.owner {
                     // The client has moved to the learner while its connection here was held.
-                    core.abort_connection(connection);
+                    peer.abort_connection(connection);
                     tracked.owner = None;
                 }
                 // A client may end its session at any server where it was (client-protocol.md 3.4).
                 if *tracked.owner.get_or_insert(here) == here || op == OpCode::CLOSE_SESSION {
                     tracked.closing = op == OpCode::CLOSE_SESSION;
-                    self.prepare(core, now, tree, requester, operation, followers)
+                    self.prepare(peer, now, tree, requester, operation, followers)
                 } else {
                     self.prepare.refuse(now, tree, session, cxid, ErrorCode::SESSION_MOVED)
                 }
             }
             None if maybe_local => {
                 let requester = Requester { is_local: true, ..requester };
-                self.prepare(core, now, tree, requester, operation, followers)
+                self.prepare(peer, now, tree, requester, operation, followers)
             }
-            Some(_) | None => self.prepare.refuse(now, tree, session, cxid, error_without_session(core, op)),
+            Some(_) | None => self.prepare.refuse(now, tree, session, cxid, error_without_session(peer, op)),
         }
     }
 
     /// Makes the txn of a write whose session may write.
     fn prepare(
         &mut self,
-        core: &Core,
+        peer: &PeerState,
         now: Now,
         tree: &Tree,
         requester: Requester<'_>,
@@ -499,22 +501,22 @@ impl WriteCoordinator {
         followers: &BTreeSet<Sid>,
     ) -> Prepared {
         if op == OpCode::CLOSE_SESSION {
-            core.config.metrics.session_ends.fetch_add(1, Relaxed);
+            peer.config.metrics.session_ends.fetch_add(1, Relaxed);
         }
         if op != OpCode::RECONFIG {
             return self.prepare.request(now, tree, requester, op, body);
         }
         self.prepare.reconfig(now, tree, requester, body, |request, zxid| {
             // A standalone server cannot be reconfigured (EN-27).
-            let membership = core.members.membership.as_ref().ok_or(ErrorCode::UNIMPLEMENTED)?;
-            let follows = |sid: Sid| sid == core.me() || followers.contains(&sid);
-            let next = next_members(membership, request, zxid, &core.config.settings, follows)?;
+            let membership = peer.members.membership.as_ref().ok_or(ErrorCode::UNIMPLEMENTED)?;
+            let follows = |sid: Sid| sid == peer.me() || followers.contains(&sid);
+            let next = next_members(membership, request, zxid, &peer.config.settings, follows)?;
             let Some(next) = next else { return Ok(None) };
-            if let Err(reason) = core.check_voter_sizes(&next, tree.memory_bytes()) {
+            if let Err(reason) = peer.check_voter_sizes(&next, tree.memory_bytes()) {
                 warn!(%reason, "refusing a reconfiguration: a new voter has too little memory");
                 return Ok(None);
             }
-            if let Some(sid) = core.member_that_cannot_apply(&next) {
+            if let Some(sid) = peer.member_that_cannot_apply(&next) {
                 warn!(
                     server = sid.0,
                     "refusing a reconfiguration: a member's release knows no IDs above 255; upgrade it first"
@@ -529,7 +531,7 @@ impl WriteCoordinator {
     /// learner, and its connection here is closed (CL-58).
     pub(super) fn revalidate(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         owner: SessionOwner,
         session: SessionId,
@@ -540,7 +542,7 @@ impl WriteCoordinator {
         }
         let tracked = self.sessions.extend(now, session, timeout);
         if let Some(connection) = tracked.connection() {
-            core.abort_connection(connection);
+            peer.abort_connection(connection);
         }
         tracked.owner = Some(owner);
         tracked.needs_claim = true;
@@ -558,42 +560,42 @@ impl WriteCoordinator {
         }
     }
 
-    pub(super) fn update_limits(&mut self, core: &Core) {
-        apply_limits(core, &mut self.prepare, core.database.read().tree());
+    pub(super) fn update_limits(&mut self, peer: &PeerState) {
+        apply_limits(peer, &mut self.prepare, peer.database.read().tree());
     }
 
     /// Expires sessions, containers and znodes with a TTL. A session that is due lives on while `may_expire` is false for it.
-    pub(super) fn tick(&mut self, core: &mut Core, now: Now, may_expire: impl Fn(&Session) -> bool) -> Outcome {
-        if core.disk_full || core.stopping {
+    pub(super) fn tick(&mut self, peer: &mut PeerState, now: Now, may_expire: impl Fn(&Session) -> bool) -> Outcome {
+        if peer.disk_full || peer.stopping {
             return Ok(());
         }
         // The voters change, and so do their limits.
-        self.update_limits(core);
-        let has_caught_up = now.instant >= core.pauses.expires_from();
+        self.update_limits(peer);
+        let has_caught_up = now.instant >= peer.pauses.expires_from();
         while has_caught_up && self.prepare.pace.has_room(now) {
             let Some(session) = self.sessions.expire_next(now, &may_expire) else { break };
             Event::SessionExpired { session }.report();
-            core.outbox.after_log(Output::SessionExpired(session));
-            self.end_session(core, now, session)?;
+            peer.outbox.after_log(Output::SessionExpired(session));
+            self.end_session(peer, now, session)?;
         }
         if let Some(local) = &mut self.local {
-            local.expire(core, now);
+            local.expire(peer, now);
         }
-        let database = Arc::clone(&core.database);
+        let database = Arc::clone(&peer.database);
         let database = database.read();
-        while let Some(txn) = self.reaper.next_removal(now, &core.config.settings, database.tree(), &mut self.prepare) {
-            propose(core, txn, Origin::NoClientRecorded)?;
+        while let Some(txn) = self.reaper.next_removal(now, &peer.config.settings, database.tree(), &mut self.prepare) {
+            propose(peer, txn, Origin::NoClientRecorded)?;
         }
         Ok(())
     }
 
     /// An operator closes a session. To its client it has expired.
-    pub(super) fn close_session(&mut self, core: &mut Core, now: Now, session: SessionId) -> Outcome {
-        if core.disk_full || core.stopping {
+    pub(super) fn close_session(&mut self, peer: &mut PeerState, now: Now, session: SessionId) -> Outcome {
+        if peer.disk_full || peer.stopping {
             return Ok(());
         }
         if let Some(local) = &mut self.local
-            && local.close(core, session)
+            && local.close(peer, session)
         {
             return Ok(());
         }
@@ -602,35 +604,35 @@ impl WriteCoordinator {
             return Ok(());
         }
         tracked.closing = true;
-        self.end_session(core, now, session)
+        self.end_session(peer, now, session)
     }
 
     /// Ends a global session, which is marked as closing, without a request of its client.
-    fn end_session(&mut self, core: &mut Core, now: Now, session: SessionId) -> Outcome {
+    fn end_session(&mut self, peer: &mut PeerState, now: Now, session: SessionId) -> Outcome {
         let connection = self.sessions.get(session).and_then(Session::connection);
-        if let Some(connection) = connection.and_then(|connection| core.clients.connections.get(connection)) {
-            core.outbox.abort_client(connection);
+        if let Some(connection) = connection.and_then(|connection| peer.clients.connections.get(connection)) {
+            peer.outbox.abort_client(connection);
         }
-        core.config.metrics.session_ends.fetch_add(1, Relaxed);
-        let prepared = self.prepare.close_session(now, core.database.read().tree(), session, 0);
-        propose(core, prepared, Origin::NoClientRecorded)?;
-        self.expiring.insert(session, core.log.last);
+        peer.config.metrics.session_ends.fetch_add(1, Relaxed);
+        let prepared = self.prepare.close_session(now, peer.database.read().tree(), session, 0);
+        propose(peer, prepared, Origin::NoClientRecorded)?;
+        self.expiring.insert(session, peer.log.last);
         Ok(())
     }
 
     /// Proposes a txn that changes nothing and belongs to no session, like that of a container which could not be removed.
-    pub(super) fn propose_nothing(&mut self, core: &mut Core, now: Now) -> Outcome {
-        let prepared = self.prepare.refuse(now, core.database.read().tree(), SessionId::NONE, 0, ErrorCode::NO_NODE);
-        propose(core, prepared, Origin::NoClientRecorded)
+    pub(super) fn propose_nothing(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
+        let prepared = self.prepare.refuse(now, peer.database.read().tree(), SessionId::NONE, 0, ErrorCode::NO_NODE);
+        propose(peer, prepared, Origin::NoClientRecorded)
     }
 
     /// When [`WriteCoordinator::tick`] is due. Nothing expires while the expiry cannot be logged.
-    pub(super) fn next_deadline(&self, core: &Core) -> Option<Instant> {
-        if core.disk_full || core.stopping {
+    pub(super) fn next_deadline(&self, peer: &PeerState) -> Option<Instant> {
+        if peer.disk_full || peer.stopping {
             return None;
         }
-        let local = self.local.as_ref().and_then(|local| local.next_deadline(core));
-        let global = self.sessions.next_deadline().map(|at| at.max(core.pauses.expires_from()));
+        let local = self.local.as_ref().and_then(|local| local.next_deadline(peer));
+        let global = self.sessions.next_deadline().map(|at| at.max(peer.pauses.expires_from()));
         // The txns that no client has asked for are paced.
         let paced = self.prepare.pace.earliest(earliest(self.reaper.due(), global));
         [paced, local].into_iter().flatten().min()
@@ -638,15 +640,15 @@ impl WriteCoordinator {
 }
 
 /// The error for a request of a session that has ended.
-fn error_without_session(core: &Core, op: OpCode) -> ErrorCode {
-    let disabled = op == OpCode::RECONFIG && !core.config.settings.reconfig;
+fn error_without_session(peer: &PeerState, op: OpCode) -> ErrorCode {
+    let disabled = op == OpCode::RECONFIG && !peer.config.settings.reconfig;
     if disabled { ErrorCode::RECONFIG_DISABLED } else { ErrorCode::SESSION_EXPIRED }
 }
 
-fn propose(core: &mut Core, prepared: Prepared, origin: Origin) -> Outcome {
+fn propose(peer: &mut PeerState, prepared: Prepared, origin: Origin) -> Outcome {
     match prepared {
         Prepared::Txn { zxid, body, .. } => {
-            core.append(zxid, body, origin);
+            peer.append(zxid, body, origin);
             Ok(())
         }
         Prepared::Refused(error) => unreachable!("only what a client sends is refused before it is a txn: {error:?}"),
@@ -658,18 +660,18 @@ fn epoch_is_full() -> Leave {
     Leave::because("the zxid counter of this epoch is exhausted; a new epoch is needed")
 }
 
-fn sync(core: &mut Core, request: WriteRequest, round: u64, now: Now, database: &Database) {
+fn sync(peer: &mut PeerState, request: WriteRequest, round: u64, now: Now, database: &Database) {
     match Request::decode(OpCode::SYNC, &request.body) {
         Ok((_, Request::Sync(path))) => {
             let path = path.map(std::borrow::Cow::into_owned);
             let sync = SyncRequest { origin: Origin::of(request), path };
-            let barrier = core.sync_barrier(round);
+            let barrier = peer.sync_barrier(round);
             // On a full disk, writes may stay in flight for long, and no client has received a response to them.
-            let stuck = core.disk_full;
-            core.log.in_flight.sync(sync, barrier, stuck, database, now, &mut core.outbox.wake);
+            let stuck = peer.disk_full;
+            peer.log.in_flight.sync(sync, barrier, stuck, database, now, &mut peer.outbox.wake);
         }
         Ok(_) | Err(_) => {
-            core.log.in_flight.refuse(ErrorCode::MARSHALLING, Origin::of(request), database, now, &mut core.outbox.wake)
+            peer.log.in_flight.refuse(ErrorCode::MARSHALLING, Origin::of(request), database, now, &mut peer.outbox.wake)
         }
     }
 }

@@ -11,6 +11,8 @@ mod search;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use tracing::warn;
+
 use self::decision::Decision;
 pub use self::link::{ElectionLink, LinkStep};
 use self::search::{LeaderSearch, QUICK_ATTEMPTS};

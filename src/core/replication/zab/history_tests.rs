@@ -153,8 +153,76 @@ fn the_newest_txns_are_kept_and_all_while_the_log_is_read() {
     assert_eq!(history.bounds(), None);
 }
 
+/// A leader, and a learner that has some of its txns, and perhaps uncommitted ones.
+struct Histories {
+    /// For each epoch of the leader: by how much its number exceeds the last one's, and how many txns it has.
+    epochs: Vec<(i32, u32)>,
+    /// How many of these txns the leader no longer has in memory.
+    gone: usize,
+    /// How many of them the learner has.
+    common: usize,
+    /// The learner's uncommitted txns, and by how many epochs they follow the others.
+    more: u32,
+    more_epochs: i32,
+    is_zkd: bool,
+}
+
+fn check_synchronisation(histories: Histories) {
+    let Histories { epochs, gone, common, more, more_epochs, is_zkd } = histories;
+    let mut epoch = 0;
+    let mut all = Vec::new();
+    for (epochs, count) in epochs {
+        epoch += epochs;
+        all.extend(txns(epoch, 1..=count));
+    }
+    let leader = Leader { history: history(&all[gone.min(all.len())..]), last: all[all.len() - 1], log: vec![] };
+    let mut has = all[..common.min(all.len())].to_vec();
+    // Uncommitted txns come after the last txn of an epoch: in that epoch, or in one without committed txns. No zxid is
+    // ever used twice, and a server that joins an epoch has everything before it.
+    let last = has.last().copied().unwrap_or(Zxid::ZERO);
+    let next = all.get(has.len()).map_or(i32::MAX, |zxid| zxid.epoch());
+    let (epoch, begin) = if more_epochs == 0 { (last.epoch(), last.counter()) } else { (last.epoch() + 1, 0) };
+    if next > epoch && epoch > 0 {
+        has.extend(txns(epoch, begin + 1..=begin + more));
+    }
+
+    let zxid = has.last().copied().unwrap_or(Zxid::ZERO);
+    let after = |zxid| leader.history.after(zxid).map(|(zxid, _)| *zxid);
+    match plan_sync(&leader.history, leader.last, zxid, features(is_zkd), false) {
+        SyncPlan::Diff { from, to } => {
+            assert_eq!((from, to), (zxid, leader.last));
+            has.extend(after(from));
+            assert_eq!(has, all);
+        }
+        SyncPlan::Trunc { to } => {
+            assert!(is_zkd && has.contains(&to) && to.epoch() == zxid.epoch());
+            has.retain(|zxid| *zxid <= to);
+            has.extend(after(to));
+            assert_eq!(has, all);
+        }
+        SyncPlan::Log { from, until } => {
+            // If no txn is in memory, all of them have to come from the log, the last one included.
+            let oldest = leader.history.bounds().map(|(min, _)| min).or_else(|| leader.last.next());
+            assert_eq!((from, Some(until)), (zxid, oldest));
+            assert!(from < until);
+        }
+        SyncPlan::Snap => {}
+    }
+}
+
+#[test]
+fn a_learner_is_synchronised_although_no_txn_is_in_memory() {
+    check_synchronisation(Histories {
+        epochs: vec![(1, 4)],
+        gone: 4,
+        common: 1,
+        more: 0,
+        more_epochs: 0,
+        is_zkd: false,
+    });
+}
+
 proptest! {
-    /// A leader, and a learner that has some of its txns, and perhaps uncommitted ones.
     #[test]
     fn every_learner_ends_with_the_leaders_txns(
         epochs in prop::collection::vec((1..3, 1..6_u32), 1..4),
@@ -164,43 +232,6 @@ proptest! {
         more_epochs in 0..2,
         is_zkd in any::<bool>(),
     ) {
-        let (mut epoch, mut all) = (0, Vec::new());
-        for (epochs, count) in epochs {
-            epoch += epochs;
-            all.extend(txns(epoch, 1..=count));
-        }
-        let leader = Leader { history: history(&all[gone.min(all.len())..]), last: all[all.len() - 1], log: vec![] };
-        let mut has = all[..common.min(all.len())].to_vec();
-        // Uncommitted txns come after the last txn of an epoch: in that epoch, or in one without committed txns. No zxid is
-        // ever used twice, and a server that joins an epoch has everything before it.
-        let last = has.last().copied().unwrap_or(Zxid::ZERO);
-        let next = all.get(has.len()).map_or(i32::MAX, |zxid| zxid.epoch());
-        let (epoch, begin) = if more_epochs == 0 { (last.epoch(), last.counter()) } else { (last.epoch() + 1, 0) };
-        if next > epoch && epoch > 0 {
-            has.extend(txns(epoch, begin + 1..=begin + more));
-        }
-
-        let zxid = has.last().copied().unwrap_or(Zxid::ZERO);
-        let after = |zxid| leader.history.after(zxid).map(|(zxid, _)| *zxid);
-        match plan_sync(&leader.history, leader.last, zxid, features(is_zkd), false) {
-            SyncPlan::Diff { from, to } => {
-                prop_assert_eq!((from, to), (zxid, leader.last));
-                has.extend(after(from));
-                prop_assert_eq!(has, all);
-            }
-            SyncPlan::Trunc { to } => {
-                prop_assert!(is_zkd && has.contains(&to) && to.epoch() == zxid.epoch());
-                has.retain(|zxid| *zxid <= to);
-                has.extend(after(to));
-                prop_assert_eq!(has, all);
-            }
-            SyncPlan::Log { from, until } => {
-                // If no txn is in memory, all of them have to come from the log, the last one included.
-                let oldest = leader.history.bounds().map(|(min, _)| min).or_else(|| leader.last.next());
-                prop_assert_eq!((from, Some(until)), (zxid, oldest));
-                prop_assert!(from < until);
-            }
-            SyncPlan::Snap => {}
-        }
+        check_synchronisation(Histories { epochs, gone, common, more, more_epochs, is_zkd });
     }
 }

@@ -3,6 +3,14 @@
 //! Each type here implements one rule. [`crate::replication::peer`] combines them into a server. docs/replication.md has the
 //! rules, and the argument that they are safe and live.
 
+#![warn(
+    clippy::ignored_unit_patterns,
+    clippy::items_after_statements,
+    clippy::iter_on_single_items,
+    clippy::match_bool,
+    clippy::needless_for_each
+)]
+
 mod acks;
 mod auth_packet;
 mod digest_message;

@@ -1,8 +1,9 @@
 //! Advisories of Apache ZooKeeper that depend on the order of events. SECURITY.md lists them.
 
-use crate::support::standalone::{Server, create, error_of, set};
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{ErrorCode, OpCode, READ_ACL};
+
+use crate::support::standalone::{Server, create, error_of, set};
 
 #[test]
 fn a_write_behind_an_uncommitted_set_acl_is_checked_against_the_new_acl() {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::support::standalone::{Client, Server, create};
 use zkd_core::metrics::Metrics;
 use zkd_core::replication::peer::{Input, StateMachine};
 use zkd_core::time::Millis;
 use zkd_core::wire::proto::OpCode;
+
+use crate::support::standalone::{Client, Server, create};
 
 const EPHEMERAL: i32 = 1;
 const CONTAINER: i32 = 4;

@@ -1,12 +1,13 @@
 //! Every type of request across the boundary between applications.
 
-use crate::support::standalone::{Client, Server, create, error_of, get, set};
 use zkd_core::database::auth::Identity;
 use zkd_core::database::pipeline::{ConnectionPhase, SessionRequest};
 use zkd_core::database::session::password;
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::path::{RAISE_COUNTER, STORED_OWNER};
 use zkd_core::wire::proto::{ErrorCode, MultiHeader, OPEN_ACL, OpCode, OpKind};
+
+use crate::support::standalone::{Client, Server, create, error_of, get, set};
 
 const NO_AUTH: ErrorCode = ErrorCode::NO_AUTH;
 const RULES: &str = "appRule.a=path=/apps/a read=/shared MODE for sasl:a\nappRule.b=path=/apps/b MODE for sasl:b\n";

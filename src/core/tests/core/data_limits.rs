@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::support::standalone::{Client, Server, error_of, get, set};
 use zkd_core::config::{DataLimit, ElasticShare, LimitErrorCode};
 use zkd_core::database::pipeline::DatabaseLimits;
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{ErrorCode, MultiHeader, OPEN_ACL, OpCode};
+
+use crate::support::standalone::{Client, Server, error_of, get, set};
 
 const OK: ErrorCode = ErrorCode::OK;
 const REFUSED: ErrorCode = ErrorCode::BAD_ARGUMENTS;

@@ -8,10 +8,9 @@ use zkd_core::config::{Config, SharedSettings};
 use zkd_core::database::auth::{
     FoundSettings, Kinship, ProtectionChoice, ProtectionVersion, SavedSettings, SettingsInForce,
 };
-use zkd_core::database::storage::epochs::RESTORE_EPOCH_STEP;
 use zkd_core::database::tree::{SettingsZnode, Tree, TreeOptions};
 use zkd_core::metrics::SettingsTrust;
-use zkd_core::wire::ids::{Epoch, SessionId, Zxid};
+use zkd_core::wire::ids::{Epoch, RESTORE_EPOCH_STEP, SessionId, Zxid};
 use zkd_core::wire::proto::{AclBytes, OpCode};
 use zkd_core::wire::txn::{CreateKind, CreateTxn, SetDataTxn, Txn, TxnHeader};
 

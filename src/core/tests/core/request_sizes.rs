@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::standalone::{Client, Server, create, error_of, get, set};
 use zkd_core::database::pipeline::{ConnectionPhase, LongRead};
 use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{Acl, AclBytes, ErrorCode, MultiHeader, OpCode, Perms};
 use zkd_core::wire::txn::{LogEntry, Txn};
+
+use crate::support::standalone::{Client, Server, create, error_of, get, set};
 
 /// More than the longest record.
 const ABOVE_RECORD: usize = 3 << 20;

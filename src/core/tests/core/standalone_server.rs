@@ -5,7 +5,6 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Wake, Waker};
 
-use crate::support::standalone::{Client, Server, create, data, get, set};
 use zkd_core::database::pipeline::{ConnectionPhase, DatabaseBuilder, SessionRequest, disconnect};
 use zkd_core::database::storage::Durable;
 use zkd_core::database::storage::snapshot_body::{BodyProgress, SnapshotBodyReader};
@@ -15,6 +14,8 @@ use zkd_core::time::{Instant, Millis};
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{ErrorCode, MultiHeader, OPEN_ACL, OpCode, ReplyHeader};
 use zkd_core::wire::txn::{LogEntry, Txn};
+
+use crate::support::standalone::{Client, Server, create, data, get, set};
 
 /// A server with one client and one znode.
 fn with_znode() -> (Server, Client) {

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::support::client_port::ClientPort;
-use crate::support::standalone::{Server, create, get, set};
 use zkd_core::config::Config;
 use zkd_core::database::auth::Identity;
 use zkd_core::database::pipeline::{AdmissionControl, ClientConnection};
@@ -12,6 +10,9 @@ use zkd_core::time::Millis;
 use zkd_core::wire::ids::{ConnectionId, SessionId, Zxid};
 use zkd_core::wire::jute::{JuteWrite, buffer};
 use zkd_core::wire::proto::{ConnectRequest, ErrorCode, OpCode, ReplyHeader, RequestHeader};
+
+use crate::support::client_port::ClientPort;
+use crate::support::standalone::{Server, create, get, set};
 
 const TIMEOUT_MS: u64 = 15_000;
 const STEP_MS: u64 = 10;

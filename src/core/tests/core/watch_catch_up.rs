@@ -1,12 +1,13 @@
 //! What persistent watches are sent when their client sets them again.
 
-use crate::support::standalone::{Client, Server, create, set};
 use zkd_core::database::auth::Identity;
 use zkd_core::replication::peer::Input;
 use zkd_core::time::Millis;
 use zkd_core::wire::ids::Zxid;
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{Acl, AclBytes, ErrorCode, OPEN_ACL, OpCode, Perms};
+
+use crate::support::standalone::{Client, Server, create, set};
 
 const ANY_WATCH: i32 = 3;
 

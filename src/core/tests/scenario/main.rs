@@ -41,7 +41,7 @@ fn run_scenario(scenario: &Scenario) -> String {
 }
 
 fn scenario_files() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/scenario");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenario");
     let wanted = std::env::var("SCENARIO").unwrap_or_default();
     let entries = std::fs::read_dir(folder).expect("the folder of this test");
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("a file").path()).collect();

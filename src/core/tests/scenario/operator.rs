@@ -1,6 +1,7 @@
 //! The steps of an operator, and what servers report to one.
 
-use zkd_core::replication::peer::{Input, MemberCard, RoleStatus};
+use zkd_core::replication::peer::{Input, RoleStatus};
+use zkd_core::replication::zab::MemberCard;
 use zkd_core::wire::ids::Sid;
 
 use super::steps::node;

@@ -266,7 +266,7 @@ impl World {
         let (committed, is_tree_suspect) = (self.servers[&node].committed, storage.is_tree_suspect);
         let repair = RepairState { is_enabled, history, damage, committed, is_tree_suspect };
         let recovered_state = RecoveredState {
-            // Scenarios begin with logs, and would all show the snapshot that follows a replay. `tests/core/standalone_server.rs` tests
+            // Scenarios begin with logs, and would all show the snapshot that follows a replay. `src/core/tests/core/standalone_server.rs` tests
             // this snapshot.
             replayed_txns: 0,
             committed: self.servers[&node].committed,

@@ -1,6 +1,7 @@
 //! An operator who moves the leader, changes priorities and settings, drains members and closes sessions, while the faults happen.
 
-use zkd_core::replication::peer::{Input, MemberCard};
+use zkd_core::replication::peer::Input;
+use zkd_core::replication::zab::MemberCard;
 use zkd_core::wire::ids::SessionId;
 
 use super::plan::{pick, sid};

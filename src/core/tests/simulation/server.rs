@@ -12,9 +12,9 @@ use zkd_core::metrics::Metrics;
 use zkd_core::operations::drain::DrainSteps;
 use zkd_core::operations::purge::PurgeSteps;
 use zkd_core::replication::peer::{
-    EnsembleConfig, Input, MemberCard, OracleAnswer, PeerConfig, QuorumPeer, RecoveredState, RepairState,
+    EnsembleConfig, Input, OracleAnswer, PeerConfig, QuorumPeer, RecoveredState, RepairState,
 };
-use zkd_core::replication::zab::Membership;
+use zkd_core::replication::zab::{MemberCard, Membership};
 use zkd_core::time::Instant;
 use zkd_core::wire::ids::{Sid, Zxid};
 

@@ -6,9 +6,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use zkd_core::config::Compression;
 use zkd_core::database::auth::AuthConfig;
 use zkd_core::database::pipeline::{Database, SharedDatabase};
-use zkd_core::database::storage::compression::Compression;
 use zkd_core::database::storage::epochs::{open_epochs, standalone_epochs};
 use zkd_core::database::storage::flushed_zxid::create_flushed;
 use zkd_core::database::storage::last_logged::{remove_last_logged, write_last_logged};

@@ -1,8 +1,8 @@
 //! ASN.1 types that are specific to Kerberos, for the `der` crate.
 
-use der::{Decode, Encode};
 use der::{
-    DecodeValue, EncodeValue, Error, ErrorKind, FixedTag, Header, Length, Reader, Result, Tag, TagNumber, Writer,
+    Decode, DecodeValue, Encode, EncodeValue, Error, ErrorKind, FixedTag, Header, Length, Reader, Result, Tag,
+    TagNumber, Writer,
 };
 
 /// `[APPLICATION NUMBER] EXPLICIT`, which most messages start with.

@@ -14,8 +14,7 @@ use super::messages::{
 };
 use super::random::RandomBytes;
 use super::time::time_field;
-use super::token;
-use super::*;
+use super::{token, *};
 use crate::time::{Millis, WallTime};
 
 pub const NOW: WallTime = WallTime::from_unix_millis(1_800_000_000_123);

@@ -4,9 +4,9 @@
 //! meanwhile, so the kernel can tell when its host no longer acknowledges them.
 
 use socket2::SockRef;
+use zkd_core::database::pipeline::IntakeOutcome;
 
 use super::ConnectionIo;
-use crate::database::pipeline::IntakeOutcome;
 use crate::platform::set_unacknowledged_timeout;
 
 impl ConnectionIo {

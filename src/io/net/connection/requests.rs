@@ -6,17 +6,17 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use zkd_core::database::auth::is_operator_action;
+use zkd_core::database::pipeline::{Intake, IntakeContext, receive_connect_request};
+use zkd_core::database::tree::SettingsZnode;
+use zkd_core::metrics::{AdvancedSummary, BasicSummary, Counter};
+use zkd_core::time::{self, Millis};
+use zkd_core::wire::proto::KeeperHandshake;
 
 use super::{ConnectionIo, SPARE_OUTPUT};
-use crate::database::auth::is_operator_action;
-use crate::database::pipeline::{Intake, IntakeContext, receive_connect_request};
-use crate::database::tree::SettingsZnode;
-use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
 use crate::net::connections::is_own_connection;
 use crate::net::word_thread::send_and_close;
 use crate::net::{ClientContext, WordResponse};
-use crate::time::{self, Millis};
-use crate::wire::proto::KeeperHandshake;
 
 /// Time slice for processing the frames of one connection. The database is locked meanwhile, so no txn is applied.
 const LOCKED_MAX: Millis = Millis(2);

@@ -4,9 +4,9 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
+use zkd_core::replication::zab::{HELLO_ADDRESS_BYTES_MAX, Hello, NOTIFICATION_BYTES_MAX};
 
 use crate::net::ensemble_addresses::EnsembleAddresses;
-use crate::replication::zab::{HELLO_ADDRESS_BYTES_MAX, Hello, NOTIFICATION_BYTES_MAX};
 use crate::security::tls::Stream;
 
 /// This server's hello: its id, and the addresses at which others can connect to it. Addresses that do not fit are left

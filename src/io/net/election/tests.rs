@@ -3,11 +3,11 @@
 use std::net::TcpListener as Listener;
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use zkd_core::replication::zab::{Ensemble, PeerState, Vote};
+use zkd_core::wire::ids::Zxid;
 
 use super::*;
 use crate::net::FlowPermit;
-use crate::replication::zab::{Ensemble, PeerState, Vote};
-use crate::wire::ids::Zxid;
 
 struct Inputs(UnboundedSender<Input>);
 
@@ -56,7 +56,7 @@ fn vote_of(round: i64) -> Notification {
         version: 0,
         config: None,
         second_config: None,
-        features: crate::replication::zab::PeerFeatures::Apache,
+        features: zkd_core::replication::zab::PeerFeatures::Apache,
     }
 }
 

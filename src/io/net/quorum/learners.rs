@@ -2,28 +2,29 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
+use zkd_core::database::pipeline::SharedDatabase;
+use zkd_core::metrics::{BasicSummary, LearnerMetrics, ListedLearner, Metrics, ObserverConnection};
+use zkd_core::replication::peer::Input;
+use zkd_core::replication::zab::{FromLearnerDecoder, LearnerInfo, Packet, Proof, Standing};
+use zkd_core::wire::ids::{LinkId, Sid};
 
 use super::receiver::{is_unreadable, receive_from_learner};
 use super::sender::send_all;
 use super::signs_of_life::SharedSender;
 use super::{KnownLearner, Learners, Link, QuorumPortConfig};
-use crate::database::pipeline::SharedDatabase;
-use crate::metrics::{BasicSummary, LearnerMetrics, ListedLearner, Metrics, ObserverConnection};
 use crate::net::PeerInputSink;
 use crate::net::ensemble_addresses::EnsembleAddresses;
-use crate::replication::peer::Input;
-use crate::replication::zab::{FromLearnerDecoder, LearnerInfo, Packet, Proof, Standing};
 use crate::security::tls::{PeerCertificate, Stream};
 use crate::security::wall_clock;
 use crate::sockets::listen::listen_for_servers;
-use crate::wire::ids::{LinkId, Sid};
 
 /// How long to wait after `accept` has failed, and after the first failed attempt to listen. Later attempts wait longer.
 const RETRY: Duration = Duration::from_millis(50);

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::backoff::Backoff;
-use crate::replication::peer::Input;
-use crate::replication::zab::Packet;
-use crate::time::{Instant, Millis};
-use crate::wire::ids::{LinkId, Zxid};
+use zkd_core::backoff::Backoff;
+use zkd_core::replication::peer::Input;
+use zkd_core::replication::zab::Packet;
+use zkd_core::time::{Instant, Millis};
+use zkd_core::wire::ids::{LinkId, Zxid};
 
 /// An ACK is delayed at most this long.
 const DELAY_MAX: Millis = Millis(1000);

@@ -4,17 +4,18 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::BytesMut;
 use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
+use zkd_core::replication::peer::Input;
+use zkd_core::replication::zab::{FromLeaderDecoder, FromLearnerDecoder, Packet, StreamError};
+use zkd_core::wire::ids::LinkId;
 
 use crate::net::{FlowPermit, PeerInputSink};
-use crate::replication::peer::Input;
-use crate::replication::zab::{FromLeaderDecoder, FromLearnerDecoder, Packet, StreamError};
 use crate::security::tls::ReadSide;
-use crate::wire::ids::LinkId;
 
 /// Room that is reserved before each read, bytes.
 const READ_BYTES: usize = 64 * 1024;
@@ -24,7 +25,7 @@ const UNHANDLED_MAX: usize = 64;
 static BYTES_FROM_LEADERS: AtomicU64 = AtomicU64::new(0);
 
 /// What this process has received from its leaders. Nothing else shows that a snapshot is arriving.
-pub(crate) fn bytes_from_leaders() -> u64 {
+pub fn bytes_from_leaders() -> u64 {
     BYTES_FROM_LEADERS.load(Relaxed)
 }
 

@@ -1,22 +1,23 @@
 //! The sending side of a replication connection: batches of packets, and the whole database for a learner that needs it.
 
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
+use zkd_core::database::pipeline::SharedDatabase;
+use zkd_core::database::tree::WalkProgress;
+use zkd_core::replication::peer::{Input, SnapshotStart};
+use zkd_core::replication::zab::{Packet, SNAPSHOT_SIGNATURE, scan_packets};
+use zkd_core::wire::ids::{LinkId, SnapshotId};
 
 use super::KnownLearner;
-use crate::database::pipeline::SharedDatabase;
-use crate::database::tree::WalkProgress;
 use crate::net::PeerInputSink;
-use crate::replication::peer::{Input, SnapshotStart};
-use crate::replication::zab::{Packet, SNAPSHOT_SIGNATURE, scan_packets};
 use crate::security::tls::WriteSide;
-use crate::wire::ids::{LinkId, SnapshotId};
 
 /// Queued messages are joined up to this many bytes, for one write to the socket. Copying more would cost more than another write.
 const BATCH_BYTES: usize = 64 * 1024;

@@ -6,7 +6,8 @@
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
@@ -83,7 +84,7 @@ struct ServingLink {
 
 /// Sends a packet that changes nothing on every serving connection, from any thread.
 #[derive(Clone, Default)]
-pub(crate) struct SignsOfLife(Arc<Mutex<Vec<ServingLink>>>);
+pub struct SignsOfLife(Arc<Mutex<Vec<ServingLink>>>);
 
 impl SignsOfLife {
     /// Adds a connection, until it is closed.
@@ -99,7 +100,7 @@ impl SignsOfLife {
     }
 
     /// Sends the packets, each after whatever its connection has queued. It never waits for a socket.
-    pub(crate) fn send(&self) {
+    pub fn send(&self) {
         for link in &*self.0.lock() {
             let (Some(queue), Some(sender)) = (link.queue.upgrade(), link.sender.upgrade()) else { continue };
             link.unsent.fetch_add(link.sign_of_life.len(), Relaxed);

@@ -1,10 +1,10 @@
 use tokio::net::{TcpListener, TcpStream};
+use zkd_core::config::Secret;
+use zkd_core::database::auth::sasl::NonceGenerator;
+use zkd_core::replication::zab::{Ensemble, Membership};
+use zkd_core::wire::ids::Sid;
 
 use super::*;
-use crate::config::Secret;
-use crate::database::auth::sasl::NonceGenerator;
-use crate::replication::zab::{Ensemble, Membership};
-use crate::wire::ids::Sid;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -1,8 +1,8 @@
 //! The session throttle: a token bucket, as in Apache's `BlueThrottle`. Opening a session takes tokens, which are refilled over
 //! time.
 
-use crate::config::{Config, ThrottleConfig};
-use crate::time::{Instant, Millis};
+use zkd_core::config::{Config, ThrottleConfig};
+use zkd_core::time::{Instant, Millis};
 
 #[derive(Debug)]
 pub(super) struct TokenBucket {

@@ -1,6 +1,7 @@
+use zkd_core::config::ThrottleConfig;
+use zkd_core::time::Instant;
+
 use super::*;
-use crate::config::ThrottleConfig;
-use crate::time::Instant;
 
 fn rules() -> ThrottleConfig {
     ThrottleConfig {

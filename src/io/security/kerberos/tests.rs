@@ -2,21 +2,22 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use zkd_core::time::{Millis, WallTime};
+use zkd_core::wire::kerberos::EncryptionType;
+use zkd_core::wire::kerberos::kdc_tests::{cache_file, error, grant, is_login};
+use zkd_core::wire::kerberos::tests::{Service, principal};
 
 use super::*;
 use crate::security::CacheLocation;
 use crate::security::kerberos_files::tests::conf;
 use crate::sockets::srv::tests::udp_and_tcp;
-use crate::time::{Millis, WallTime};
-use crate::wire::kerberos::EncryptionType;
-use crate::wire::kerberos::kdc_tests::{cache_file, error, grant, is_login};
-use crate::wire::kerberos::tests::{Service, principal};
 
 const HOUR: Millis = Millis(3_600_000);
 const ONLY_TCP: &str = "udp_preference_limit = 1";

@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::timeout;
+use zkd_core::config::TlsSettings;
 
 use super::certificate_names::{allows_server_auth, exact_dns_names, is_for_host};
-use crate::config::TlsSettings;
 use crate::sockets::caller_names::NameService;
 use crate::sockets::resolve::{cached_names, has_address};
 

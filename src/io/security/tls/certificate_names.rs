@@ -5,10 +5,9 @@ use std::net::IpAddr;
 use x509_parser::asn1_rs::{Any, Oid, Tag, ToDer};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate, X509Name};
-
-use crate::config::{ClientIdentity, java_attribute};
-use crate::replication::zab::CertifiedHosts;
-use crate::wire::text::is_harmful;
+use zkd_core::config::{ClientIdentity, java_attribute};
+use zkd_core::replication::zab::CertifiedHosts;
+use zkd_core::wire::text::is_harmful;
 
 /// The kinds of attribute values that are text.
 const TEXTS: [Tag; 7] = [
@@ -223,8 +222,8 @@ mod tests {
 
     fn certificate(name: &str) -> Vec<u8> {
         let text = match name {
-            "odd" => include_str!("../../../tests/data/tls/odd.pem"),
-            _ => include_str!("../../../tests/data/tls/server.pem"),
+            "odd" => include_str!("../../../../tests/data/tls/odd.pem"),
+            _ => include_str!("../../../../tests/data/tls/server.pem"),
         };
         read_pem(text).into_iter().find(|(label, _)| *label == "CERTIFICATE").expect("has one").1
     }

@@ -8,6 +8,7 @@ use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, Error};
 use tokio::net::TcpStream;
+use zkd_core::config::{StoreConfig, TlsSettings};
 
 use super::certificate_names::{hosts, is_for_host};
 use super::certificate_path::{ShownBy, TrustAnchors};
@@ -19,7 +20,6 @@ use super::revocation::{RevocationChecks, RevocationConfig};
 use super::stream::OutgoingTls;
 use super::verifier::CertificateVerifier;
 use super::{Stream, TlsError, check_path, store_files};
-use crate::config::{StoreConfig, TlsSettings};
 use crate::security::watched_files::WatchedFiles;
 
 /// Performs the TLS handshake with servers. It reads the stores again if they have changed, since a command may run for longer
@@ -185,10 +185,10 @@ mod tests {
     use std::path::{Path, PathBuf};
 
     use tokio::net::TcpListener;
+    use zkd_core::config::{ConfiguredFile, SettingSource, StoreConfig};
 
     use super::super::Tls;
     use super::*;
-    use crate::config::{ConfiguredFile, SettingSource, StoreConfig};
 
     fn store(path: PathBuf) -> StoreConfig {
         let location = ConfiguredFile { path, key: "location".to_owned(), place: SettingSource::CommandLine };
@@ -197,7 +197,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_renewed_certificate_is_presented_and_a_damaged_one_is_not() {
-        let fixture = |name| Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/tls").join(name);
+        let fixture = |name| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/tls").join(name);
         let settings = |keys| TlsSettings {
             key_store: store(keys),
             trust_store: store(fixture("ca.pem")),

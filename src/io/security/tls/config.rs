@@ -6,6 +6,7 @@ use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
+use zkd_core::config::{ClientAuth, StoreConfig, TlsSettings, TlsVersion};
 
 use super::certificate_path::ShownBy;
 use super::key_selection::StoredKeys;
@@ -13,7 +14,6 @@ use super::key_stores::{read_key_store, read_trust_store};
 use super::p521::P521;
 use super::verifier::CertificateVerifier;
 use super::{Purpose, TlsError};
-use crate::config::{ClientAuth, StoreConfig, TlsSettings, TlsVersion};
 
 /// The configurations for handshakes. Replaced as a whole when the files change.
 #[derive(Clone, Debug)]

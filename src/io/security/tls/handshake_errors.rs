@@ -163,12 +163,12 @@ impl Wording {
 }
 
 /// Whether the other side has rejected this side's certificate.
-pub(crate) fn is_refusal(error: &io::Error) -> bool {
+pub fn is_refusal(error: &io::Error) -> bool {
     refusing_alert(error).is_some() || matches!(known_refusal(error), Some(KnownRefusal::Received(..)))
 }
 
 /// The cause, if this side has refused the other side's certificate.
-pub(crate) fn certificate_fault(error: &io::Error) -> Option<String> {
+pub fn certificate_fault(error: &io::Error) -> Option<String> {
     known_refusal(error).filter(|refusal| matches!(refusal, KnownRefusal::Sent(_))).map(KnownRefusal::to_string)
 }
 

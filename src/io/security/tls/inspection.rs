@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, UnixTime};
+use zkd_core::config::ClientIdentity;
 
 use super::certificate_names::{client_id, hosts, is_for_host};
 use super::certificate_path::{ShownBy, TrustAnchors};
 pub use super::revocation::{revocation_by_list, revocation_by_response};
-use crate::config::ClientIdentity;
 
 /// What a server learns from a chain of certificates that it accepts.
 #[derive(Debug)]

@@ -194,13 +194,14 @@ impl ResolvesClientCert for StoredKeys {
 mod tests {
     use std::path::Path;
 
+    use zkd_core::config::{ConfiguredFile, Secret, SettingSource, StoreConfig};
+
     use super::super::key_stores::read_key_store;
     use super::*;
-    use crate::config::{ConfiguredFile, Secret, SettingSource, StoreConfig};
 
     /// The keys of a fixture: an expired one, one for clients, a good one, and one of another CA.
     fn keys(name: &str) -> StoredKeys {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/tls").join(name);
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/tls").join(name);
         let location =
             ConfiguredFile { path, key: "ssl.keyStore.location".to_owned(), place: SettingSource::CommandLine };
         let password = Secret("secret".to_owned());

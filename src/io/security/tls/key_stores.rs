@@ -17,12 +17,12 @@ use std::io::Read;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use zeroize::Zeroizing;
+use zkd_core::config::{ConfiguredFile, StoreConfig, StoreType, TlsSettings};
 
 use self::ber::{BerReader, INTEGER, SEQUENCE};
 use self::pbe::IterationBudget;
 use super::key_selection::{KeyCandidate, StoredKeys};
 use super::{Tls, TlsError};
-use crate::config::{ConfiguredFile, StoreConfig, StoreType, TlsSettings};
 
 /// All public CAs together take about 150 entries and 0.2 MiB.
 const FILE_BYTES_MAX: usize = 32 << 20;

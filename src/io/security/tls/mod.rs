@@ -27,17 +27,22 @@ mod verifier;
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
+pub(crate) use handshake_errors::explain_for_client;
+pub use handshake_errors::{certificate_fault, is_refusal};
 use parking_lot::RwLock;
 use rustls::pki_types::{ServerName, UnixTime};
 use tokio::net::TcpStream;
+use zkd_core::config::{ClientAuth, ClientIdentity, ConfiguredFile, TlsSettings};
+use zkd_core::metrics::Warning;
+use zkd_core::wire::ids::Sid;
 
 use self::certificate_path::ShownBy;
 pub use self::client_tls::{ClientTls, is_not_tls, is_tls_error};
 use self::config::{Configs, OutgoingConfig};
 pub use self::handshake_errors::explain_for_user;
-pub(crate) use self::handshake_errors::{certificate_fault, explain_for_client, is_refusal};
 pub use self::own_certificates::{OwnCertificate, own_certificate_problems, own_host_problem};
 use self::peer_certificate::MemberIdentities;
 pub(crate) use self::peer_certificate::PeerCertificate;
@@ -51,12 +56,9 @@ pub use self::stream::{SecureStream, Stream};
 pub use self::tls_mode::TlsMode;
 use self::verifier::CertificateVerifier;
 use super::watched_files::WatchedFiles;
-use crate::config::{ClientAuth, ClientIdentity, ConfiguredFile, TlsSettings};
-use crate::metrics::Warning;
-use crate::wire::ids::Sid;
 
 /// How long before a certificate's expiry operators are told, seconds.
-pub(crate) const EXPIRY_NOTICE_S: i64 = 30 * 86_400;
+pub const EXPIRY_NOTICE_S: i64 = 30 * 86_400;
 
 /// Why TLS cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -195,19 +197,19 @@ impl Tls {
     }
 
     /// The certificates that this side can present as a client.
-    pub(crate) fn outgoing_certificates(&self, kind: ClientIdentity) -> Vec<OwnCertificate> {
+    pub fn outgoing_certificates(&self, kind: ClientIdentity) -> Vec<OwnCertificate> {
         let current = self.current.read();
         let keys = current.client_keys.as_ref().unwrap_or(&current.keys);
         keys.chains().filter_map(|chain| OwnCertificate::read(chain.first()?, kind)).collect()
     }
 
     /// Whether these are the keys for other servers.
-    pub(crate) fn is_for_servers(&self) -> bool {
+    pub fn is_for_servers(&self) -> bool {
         self.purpose == Purpose::Servers
     }
 
     /// The x509 ID with which a member has last connected since this server's start.
-    pub(crate) fn identity_of(&self, member: Sid) -> Option<String> {
+    pub fn identity_of(&self, member: Sid) -> Option<String> {
         self.members.of(member)
     }
 
@@ -286,7 +288,7 @@ impl Tls {
 
     /// Whether these are the keys for other servers, and a server could connect with the other side's certificate. The handshake
     /// may have been made with other settings.
-    pub(crate) fn trusts_as_server(&self, stream: &Stream) -> bool {
+    pub fn trusts_as_server(&self, stream: &Stream) -> bool {
         let Some(verifier) = self.current.read().verifier.clone() else { return false };
         self.purpose == Purpose::Servers
             && verifier.path(stream.certificates(), UnixTime::now(), ShownBy::Client).is_ok()

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use rustls::pki_types::UnixTime;
 use serde::{Deserialize, Serialize};
 use x509_parser::prelude::{FromDer, X509Certificate};
+use zkd_core::config::{ClientAuth, ClientIdentity, StoreConfig, TlsConfig, TlsSettings};
 
 use super::caller_check::CallerCheck;
 use super::certificate_names::{client_id, hosts, is_for_host};
@@ -12,7 +13,6 @@ use super::certificate_path::{CertificateFault, ShownBy, TrustAnchors};
 use super::config::provider;
 use super::key_selection::StoredKeys;
 use super::key_stores::{read_key_store, read_trust_store};
-use crate::config::{ClientAuth, ClientIdentity, StoreConfig, TlsConfig, TlsSettings};
 use crate::security::kerberos::run_blocking;
 use crate::sockets::resolve::locate;
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
+use zkd_core::replication::zab::CertifiedHosts;
+use zkd_core::wire::ids::Sid;
 
 use super::OwnCertificate;
-use crate::replication::zab::CertifiedHosts;
-use crate::wire::ids::Sid;
 
 /// The certificate of the server at the other end of a connection. The default stands for none.
 #[derive(Clone, Debug, Default)]

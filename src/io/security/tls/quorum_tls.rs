@@ -5,16 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
+use zkd_core::config::{ClientAuth, HostPort};
+use zkd_core::database::pipeline::SharedDatabase;
+use zkd_core::wire::ids::Sid;
 
 use super::caller_check::CallerCheck;
 use super::certificate_names::{certified_hosts, is_for_host, printable};
 use super::handshake_errors::{explain, wrong_caller, wrong_host};
 use super::tls_mode::with_timeout;
 use super::{OwnCertificate, PeerCertificate, Stream, Tls, TlsMode};
-use crate::config::ClientAuth;
-use crate::config::HostPort;
-use crate::database::pipeline::SharedDatabase;
-use crate::wire::ids::Sid;
 
 /// How often the certificate of an open connection is looked up among the revocations, and this server's own are verified.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -54,7 +53,7 @@ impl QuorumTls {
 
     /// Refuses the certificates that the settings in this database revoke.
     #[must_use]
-    pub(crate) fn with_revocations_of(self, database: SharedDatabase) -> Self {
+    pub fn with_revocations_of(self, database: SharedDatabase) -> Self {
         Self { database: Some(database), ..self }
     }
 
@@ -66,7 +65,7 @@ impl QuorumTls {
     }
 
     /// Keeps the warning up to date that the other members would refuse this one's certificate.
-    pub(crate) async fn watch_own_certificates(self) {
+    pub async fn watch_own_certificates(self) {
         let Some(tls) = self.connect else { return };
         loop {
             tls.check_as_member().await;

@@ -1,11 +1,12 @@
 //! Decides whether a server replaces the certificate in use by that in a changed file.
 
+use zkd_core::config::{ClientAuth, ConfiguredFile, StoreConfig, TlsConfig, TlsSettings};
+
 use super::caller_check::CallerCheck;
 use super::certificate_path::ShownBy;
 use super::config::Configs;
 use super::key_selection::StoredKeys;
 use super::own_certificates::{fault_of, wrong_host};
-use crate::config::{ClientAuth, ConfiguredFile, StoreConfig, TlsConfig, TlsSettings};
 
 /// What the other members demand of this one's certificate, if they have its settings.
 #[derive(Debug, Default)]

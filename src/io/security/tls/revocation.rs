@@ -19,13 +19,13 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::extensions::{DistributionPointName, GeneralName, ParsedExtension};
 use x509_parser::oid_registry::OID_PKIX_ACCESS_DESCRIPTOR_OCSP;
 use x509_parser::prelude::{FromDer, X509Certificate};
+use zkd_core::config::TlsSettings;
 
 use self::answer_cache::{Question, ResponseCache};
 use self::http_fetch::{FetchRequest, FetchResponse, fetch};
 use self::list::RevocationList;
 use self::ocsp::{CertificateStatus, StatusQuestion};
 use super::certificate_names;
-use crate::config::TlsSettings;
 use crate::workers::BLOCKING;
 
 /// The allowed clock skew between a CA and this server. Java has the same limit.

@@ -2,6 +2,8 @@
 //! would show only at the next restart or election.
 
 use rustls::pki_types::UnixTime;
+use zkd_core::config::ClientAuth;
+use zkd_core::metrics::Warning;
 
 use super::certificate_path::{CertificateFault, ShownBy, TrustAnchors};
 use super::config::provider;
@@ -9,8 +11,6 @@ use super::key_selection::StoredKeys;
 use super::revocation::RevocationChecks;
 use super::verifier::CertificateVerifier;
 use super::{Purpose, Tls};
-use crate::config::ClientAuth;
-use crate::metrics::Warning;
 
 impl Tls {
     /// Verifies this server's certificates as a member with the same settings does.

@@ -15,13 +15,13 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+use zkd_core::config::ClientIdentity;
 
 use super::certificate_names;
 use super::certificate_path::{CertificateFault, ShownBy};
 use super::frame_ends::FrameEnds;
 use super::handshake_errors::{explain, is_refusal, with_fault, with_own_fault};
 use super::verifier::CertificateVerifier;
-use crate::config::ClientIdentity;
 
 /// When this side ends a connection, how long the other side may take to end it as well.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
@@ -77,7 +77,7 @@ impl OutgoingTls {
 impl Stream {
     /// Fails if the other side has reset the connection, and wakes the task when it does. It reads nothing, and so notices no reset
     /// behind unread data or the end of the input.
-    pub(crate) fn check_reset(&self, cx: &mut Context<'_>) -> io::Result<()> {
+    pub fn check_reset(&self, cx: &mut Context<'_>) -> io::Result<()> {
         let socket = match self {
             Self::Plain(socket) => socket,
             Self::Tls(secure) => secure.io.get_ref().0,
@@ -90,7 +90,7 @@ impl Stream {
     }
 
     /// Makes the connection end with a reset, however the process ends. The other side can tell that from a half-close.
-    pub(crate) fn reset_at_end(&self) -> io::Result<()> {
+    pub fn reset_at_end(&self) -> io::Result<()> {
         match self {
             Self::Plain(socket) => socket.set_zero_linger(),
             Self::Tls(secure) => secure.io.get_ref().0.set_zero_linger(),
@@ -227,12 +227,12 @@ impl Stream {
     }
 
     /// Whether the other side's certificate is valid for this name or address.
-    pub(crate) fn is_for_host(&self, host: &str) -> bool {
+    pub fn is_for_host(&self, host: &str) -> bool {
         self.certificate().is_some_and(|certificate| certificate_names::is_for_host(certificate, host))
     }
 
     /// Whether the other side could present its certificate as a server too.
-    pub(crate) fn has_server_certificate(&self) -> bool {
+    pub fn has_server_certificate(&self) -> bool {
         self.certificate().is_some_and(|certificate| certificate_names::allows_server_auth(certificate))
     }
 

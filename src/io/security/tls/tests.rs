@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use rustls::crypto::aws_lc_rs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
+use zkd_core::config::{CIPHER_SUITES, ClientIdentity, Secret, SettingSource, StoreConfig, TlsConfig, TlsVersion};
 
 use super::certificate_path::test_chains::{
     CLIENT_AUTH, CertificateDraft, IssuedChain, SERVER_AUTH, authority, leaf, pem,
@@ -14,14 +15,13 @@ use super::certificate_path::test_chains::{
 use super::config::java_name;
 use super::handshake_errors::explain;
 use super::*;
-use crate::config::{CIPHER_SUITES, ClientIdentity, Secret, SettingSource, StoreConfig, TlsConfig, TlsVersion};
 
 fn run(test: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(test);
 }
 
 fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/tls").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/tls").join(name)
 }
 
 fn store(path: PathBuf) -> StoreConfig {

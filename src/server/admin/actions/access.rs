@@ -5,14 +5,14 @@ mod openings;
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use zkd_client::admin_api::ListAccess;
+use zkd_client::admin_api::access::{AccessEntry, AccessKind, AccessList};
+use zkd_core::config::{Config, SharedSettings, identity_name};
+use zkd_core::metrics::SettingsTrust;
 
 use super::sessions::connected_here;
 use super::{ActionCall, ApiResult};
-use crate::client::api::ListAccess;
-use crate::client::api::access::{AccessEntry, AccessKind, AccessList};
-use crate::config::{Config, SharedSettings, identity_name};
-use crate::metrics::SettingsTrust;
-use crate::server::admin::view::ServerView;
+use crate::admin::view::ServerView;
 
 pub(in super::super) async fn list(call: &ActionCall, _: ListAccess) -> ApiResult<AccessList> {
     let view = &call.view;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::task::yield_now;
+use zkd_client::admin_api::{AppList, AppSubtree, ListApps, ListedApp};
+use zkd_core::config::{AppRule, ApplicationConfig};
+use zkd_core::database::auth::NamedRule;
+use zkd_core::database::tree::ZnodeRef;
 
 use super::sessions::connected_here;
 use super::{ActionCall, ApiResult};
-use crate::client::api::{AppList, AppSubtree, ListApps, ListedApp};
-use crate::config::{AppRule, ApplicationConfig};
-use crate::database::auth::NamedRule;
-use crate::database::tree::ZnodeRef;
-use crate::server::admin::view::ServerView;
+use crate::admin::view::ServerView;
 
 const RATE_INTERVAL: Duration = Duration::from_millis(500);
 /// Without a quota, a subtree is counted under the database's lock, up to this many znodes.

@@ -2,21 +2,22 @@
 
 use std::sync::Arc;
 
+use zkd_client::admin_api::{AddApp, AppSubtree, ListedApp, RemoveApp, SetSetting, SettingsChanged};
+use zkd_client::{Client, ClientError, CreateMode, Watch};
+use zkd_core::config::{
+    AppMode, AppRule, ApplicationConfig, CheckedValue, SettingOrigin, SharedSettings, ValueContext, exact_size,
+};
+use zkd_core::database::auth::Identity;
+use zkd_core::database::tree::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits};
+use zkd_core::wire::path::{QUOTA_ROOT, covers};
+use zkd_core::wire::proto::ErrorCode;
+use zkd_io::net::OwnRights;
+
 use super::app_usage::{measure, record};
 use super::settings::{change, failed, set, set_checked};
 use super::{ActionCall, ApiError, ApiResult};
-use crate::client::api::{AddApp, AppSubtree, ListedApp, RemoveApp, SetSetting, SettingsChanged};
-use crate::client::{Client, ClientError, CreateMode, Watch};
-use crate::config::{
-    AppMode, AppRule, ApplicationConfig, CheckedValue, SettingOrigin, SharedSettings, ValueContext, exact_size,
-};
-use crate::database::auth::Identity;
-use crate::database::tree::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits};
-use crate::net::OwnRights;
-use crate::server::admin::own_client::own_client;
-use crate::server::admin::workers::ADMIN_WORK;
-use crate::wire::path::{QUOTA_ROOT, covers};
-use crate::wire::proto::ErrorCode;
+use crate::admin::own_client::own_client;
+use crate::admin::workers::ADMIN_WORK;
 
 fn rule_key(name: &str) -> String {
     format!("appRule.{name}")

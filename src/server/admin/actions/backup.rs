@@ -4,14 +4,14 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use zkd_client::admin_api::{Acknowledged, ReportBackup};
+use zkd_core::database::storage::Dir;
+use zkd_core::database::storage::last_backup::{BackupEnd, LAST_BACKUP_FILE};
+use zkd_core::time::{Millis, WallTime};
+use zkd_io::disk::{Directory, RealDisk, write_file};
 
 use super::{ActionCall, ApiError, ApiResult};
-use crate::client::api::{Acknowledged, ReportBackup};
-use crate::database::storage::Dir;
-use crate::database::storage::last_backup::{BackupEnd, LAST_BACKUP_FILE};
-use crate::disk::{Directory, RealDisk, write_file};
-use crate::server::admin::workers::ADMIN_WORK;
-use crate::time::{Millis, WallTime};
+use crate::admin::workers::ADMIN_WORK;
 
 /// A backup that seems to end further in the future than this was recorded before the clock was set back.
 const AHEAD_MAX: Millis = Millis(60_000);
@@ -35,7 +35,7 @@ impl BackupRecord {
     }
 
     /// Returns `None` if no backup is known.
-    pub(in crate::server::admin) fn end(&self, wall: WallTime) -> Option<BackupEnd> {
+    pub(in crate::admin) fn end(&self, wall: WallTime) -> Option<BackupEnd> {
         self.end.lock().filter(|end| end.time() <= wall + AHEAD_MAX)
     }
 

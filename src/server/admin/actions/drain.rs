@@ -8,22 +8,22 @@ mod task;
 use std::fmt::Write;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout_at};
-
 pub(super) use movable::{ClosingPace, PresentClient, about, default_duration, present_clients};
+use tokio::time::{Instant, sleep, timeout_at};
+use zkd_client::admin_api::sessions::counted;
+use zkd_client::admin_api::{DrainMember, DrainTally, Drained, ResumeMember, Resumed};
+use zkd_core::events::Event;
+use zkd_core::metrics::Warning;
+use zkd_core::operations::drain::DrainSteps;
+use zkd_core::replication::peer::Mode;
+use zkd_core::wire::ids::Sid;
+use zkd_io::net::DrainPhase;
 
+use self::tally::{is_settled, tally_of};
 use super::survey::{destinations, is_dispensable, liveness, objection, own_id, own_name, server_names};
 use super::{ActionCall, ApiError, ApiResult};
-use crate::client::api::sessions::counted;
-use crate::client::api::{DrainMember, DrainTally, Drained, ResumeMember, Resumed};
-use crate::events::Event;
-use crate::metrics::Warning;
-use crate::net::DrainPhase;
-use crate::operations::drain::DrainSteps;
-use crate::replication::peer::Mode;
-use crate::server::admin::member_info::announce;
-use crate::server::admin::view::ServerView;
-use crate::wire::ids::Sid;
+use crate::admin::member_info::announce;
+use crate::admin::view::ServerView;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -38,7 +38,7 @@ pub(in super::super) async fn drain(call: &ActionCall, request: DrainMember) -> 
         (over.unwrap_or_else(|| default_duration(clients)), within.map(|within| Instant::now() + within));
     if let Some(number) = view.connections.drain.number() {
         if dry_run {
-            return Ok(report(&DrainTally::of(view), false, format!("Dry run: {name} is draining already.")));
+            return Ok(report(&tally_of(view), false, format!("Dry run: {name} is draining already.")));
         }
         call.progress(format!("Waiting for the drain of {name} that is under way."));
         return wait(call, number, deadline).await;
@@ -64,7 +64,7 @@ pub(in super::super) async fn drain(call: &ActionCall, request: DrainMember) -> 
     };
     let destinations = destinations(view, &overview);
     let plan = plan(view, clients, over, &destinations);
-    let tally = DrainTally::of(view);
+    let tally = tally_of(view);
     let cost = cost("will cost", tally.cannot_resume);
     if dry_run {
         let message =
@@ -137,7 +137,7 @@ async fn wait(call: &ActionCall, number: u64, deadline: Option<Instant>) -> ApiR
     let mut role_deadline = Instant::now() + ROLE_WAIT_MAX;
     let (mut told, mut tell_at) = (String::new(), Instant::now() + PROGRESS_INTERVAL);
     loop {
-        let tally = DrainTally::of(view);
+        let tally = tally_of(view);
         if view.connections.drain.number() != Some(number) {
             return Err(ApiError::failed(format!("the drain was ended meanwhile: {name} serves clients again")));
         }
@@ -165,14 +165,14 @@ async fn wait(call: &ActionCall, number: u64, deadline: Option<Instant>) -> ApiR
                 let message = format!("Sent {closed} away.{}{}", cost("has cost", tally.abandoned), remaining(&tally));
                 return Ok(report(&tally, tally.remaining == 0, message));
             }
-            None if tally.is_settled() => {
+            None if is_settled(&tally) => {
                 if let Some(result) = conclude(call, number).await {
                     return Ok(result);
                 }
             }
             None => role_deadline = Instant::now() + ROLE_WAIT_MAX,
             Some(_) if Instant::now() < role_deadline => {}
-            Some(_) if mode == Mode::Leader && !tally.is_settled() => {}
+            Some(_) if mode == Mode::Leader && !is_settled(&tally) => {}
             Some(why) if mode == Mode::Leader => {
                 return unfinished(&format!(
                     "{why}, so stopping it causes an election; `zkd leader move --dry-run` says why it has not handed over"
@@ -212,8 +212,8 @@ async fn conclude(call: &ActionCall, number: u64) -> Option<Drained> {
             objection => break objection,
         }
     };
-    let tally = DrainTally::of(view);
-    if !tally.is_settled() || view.connections.drain.number() != Some(number) {
+    let tally = tally_of(view);
+    if !is_settled(&tally) || view.connections.drain.number() != Some(number) {
         return None;
     }
     let mut message = format!("Moved {}.{}", counted(tally.moved, "client"), cost("has cost", tally.abandoned));

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use zkd_client::admin_api::{AdoptProtections, SettingsChanged};
+use zkd_core::config::{SharedSettings, without_secrets};
+
 use super::settings::{audit_change, await_members, failed, layers, report_change};
 use super::{ActionCall, ApiError, ApiResult};
-use crate::client::api::{AdoptProtections, SettingsChanged};
-use crate::config::{SharedSettings, without_secrets};
-use crate::server::admin::settings_store::{EditedSettings, SettingsEdit};
-use crate::server::admin::workers::ADMIN_WORK;
+use crate::admin::settings_store::{EditedSettings, SettingsEdit};
+use crate::admin::workers::ADMIN_WORK;
 
 pub(in super::super) async fn adopt(call: &ActionCall, request: AdoptProtections) -> ApiResult<SettingsChanged> {
     let AdoptProtections { keys, discard, dry_run } = request;

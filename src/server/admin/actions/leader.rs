@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
+use zkd_client::admin_api::{LeaderMoved, MoveLeader};
+use zkd_core::replication::peer::{Input, RoleStatus};
+use zkd_core::wire::ids::Sid;
 
 use super::{ActionCall, ApiError, ApiResult};
-use crate::client::api::{LeaderMoved, MoveLeader};
-use crate::replication::peer::{Input, RoleStatus};
-use crate::wire::ids::Sid;
 
 /// How long the leader may take to say what it does.
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(5);

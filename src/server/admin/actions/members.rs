@@ -10,16 +10,17 @@ mod reconfigure;
 
 use std::time::Duration;
 
+use zkd_client::admin_api::overview::{Overview, differing_settings};
+use zkd_client::admin_api::{AddMember, ChangeOutcome, MembersChanged, RemoveMember, ReplaceMember};
+use zkd_core::config::ServerRole;
+use zkd_core::operations::health::{Liveness, failures_tolerated};
+use zkd_core::operations::member_change::{MemberChange, entries, host_of, id_list};
+use zkd_core::operations::member_entry::{NewEntry, parse_entry};
+use zkd_core::replication::zab::Ensemble;
+use zkd_core::wire::ids::Sid;
+
 use super::survey::{committed, liveness};
 use super::{ActionCall, ApiError, ApiResult};
-use crate::client::api::{AddMember, ChangeOutcome, MembersChanged, RemoveMember, ReplaceMember};
-use crate::client::overview::{Overview, differing_settings};
-use crate::config::ServerRole;
-use crate::operations::health::{Liveness, failures_tolerated};
-use crate::operations::member_change::{MemberChange, entries, host_of, id_list};
-use crate::operations::member_entry::{NewEntry, parse_entry};
-use crate::replication::zab::Ensemble;
-use crate::wire::ids::Sid;
 
 /// How long a new server may take to start and catch up, by default and at most, seconds.
 const WAIT_SECONDS: u64 = 600;

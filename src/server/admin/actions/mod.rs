@@ -16,7 +16,7 @@ pub(crate) mod reload;
 pub(crate) mod sessions;
 pub(crate) mod settings;
 mod survey;
-pub(crate) mod trace;
+pub mod trace;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -25,11 +25,11 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc::Sender;
+use zkd_client::admin_api::overview::Overview;
+use zkd_io::terminal::safe_text::json_line;
 
 use super::api_error::{ApiError, ApiResult};
 use super::view::ServerView;
-use crate::client::overview::Overview;
-use crate::terminal::safe_text::json_line;
 
 /// An authorised request for an action.
 pub(super) struct ActionCall {

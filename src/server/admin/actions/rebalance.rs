@@ -8,19 +8,19 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use zkd_client::admin_api::overview::Overview;
+use zkd_client::admin_api::rebalance::{ClientShare, balanced_clients};
+use zkd_client::admin_api::sessions::counted;
+use zkd_client::admin_api::{Rebalance, Rebalanced};
+use zkd_core::replication::peer::Mode;
+use zkd_core::time::{self};
+use zkd_io::net::Comebacks;
 
 use self::closed::{ClosedSessions, SessionFate};
 use super::drain::{ClosingPace, PresentClient, about, default_duration, present_clients};
 use super::survey::{destinations, own_id, own_name};
 use super::{ActionCall, ApiError, ApiResult};
-use crate::client::api::rebalance::{ClientShare, balanced_clients};
-use crate::client::api::sessions::counted;
-use crate::client::api::{Rebalance, Rebalanced};
-use crate::client::overview::Overview;
-use crate::net::Comebacks;
-use crate::replication::peer::Mode;
-use crate::server::admin::view::ServerView;
-use crate::time::{self};
+use crate::admin::view::ServerView;
 
 const ROUNDS_MAX: u32 = 10;
 /// Rebalancing gives up after this many rounds in a row in which every client has come back.

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use zkd_client::admin_api::{ConfigReloaded, ReloadConfig, ReloadReport};
+use zkd_core::config::Config;
+use zkd_core::database::auth::SettingsInForce;
+
 use super::{ActionCall, ApiError, ApiResult};
-use crate::client::api::{ConfigReloaded, ReloadConfig, ReloadReport};
-use crate::config::Config;
-use crate::database::auth::SettingsInForce;
-use crate::server::admin::workers::ADMIN_WORK;
+use crate::admin::workers::ADMIN_WORK;
 
 /// Reloads the configuration of a running server.
 pub trait ConfigReloader: Send + Sync {

@@ -11,16 +11,18 @@ use std::sync::Arc;
 
 pub(super) use elsewhere::connected_at;
 pub(super) use rows::{SESSIONS_AT_ONCE, connected_here};
+use zkd_client::admin_api::sessions::{
+    IDS_MAX, LIMIT_DEFAULT, SessionDetails, SessionIdText, SessionList, ShownSession,
+};
+use zkd_client::admin_api::{ConnectedIds, ListConnected, ListSessions, ShowSession};
+use zkd_core::database::pipeline::ClientConnection;
+use zkd_core::replication::peer::Mode;
+use zkd_core::wire::ids::SessionId;
 
 use self::rows::{SessionFilter, connected_rows, ephemeral_paths, owners_below, unconnected_row, watched_paths};
 use super::survey::{other_members, own_id, own_name};
 use super::{ActionCall, ApiError, ApiResult};
-use crate::client::api::sessions::{IDS_MAX, LIMIT_DEFAULT, SessionDetails, SessionIdText, SessionList, ShownSession};
-use crate::client::api::{ConnectedIds, ListConnected, ListSessions, ShowSession};
-use crate::database::pipeline::ClientConnection;
-use crate::replication::peer::Mode;
-use crate::server::admin::view::ServerView;
-use crate::wire::ids::SessionId;
+use crate::admin::view::ServerView;
 
 pub(in super::super) async fn list(call: &ActionCall, request: ListSessions) -> ApiResult<SessionList> {
     let view = &call.view;

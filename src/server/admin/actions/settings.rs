@@ -4,27 +4,27 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
-
-use super::survey::{committed, liveness};
-use super::{ActionCall, ApiError, ApiResult, applications};
-use crate::client::api::{
+use zkd_client::admin_api::overview::Member;
+use zkd_client::admin_api::{
     GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, SettingList, SettingsChanged, ShownSetting,
     UnsetSetting,
 };
-use crate::client::overview::Member;
-use crate::config::{
+use zkd_core::config::{
     AppMode, AppRule, CheckedValue, Config, Key, ProtectionKind, RevokedIdentity, SettingOrigin, SharedSettings,
     ValueContext, has_secret, without_secrets,
 };
-use crate::database::auth::SettingsInForce;
-use crate::database::pipeline::audit_action;
-use crate::database::tree::SettingsZnode;
-use crate::events::Event;
-use crate::metrics::SettingsTrust;
-use crate::security::tls::OwnCertificate;
-use crate::server::admin::settings_store::{EditedSettings, SettingsEdit};
-use crate::server::admin::workers::ADMIN_WORK;
-use crate::wire::ids::{Sid, Zxid};
+use zkd_core::database::auth::SettingsInForce;
+use zkd_core::database::pipeline::audit_action;
+use zkd_core::database::tree::SettingsZnode;
+use zkd_core::events::Event;
+use zkd_core::metrics::SettingsTrust;
+use zkd_core::wire::ids::{Sid, Zxid};
+use zkd_io::security::tls::OwnCertificate;
+
+use super::survey::{committed, liveness};
+use super::{ActionCall, ApiError, ApiResult, applications};
+use crate::admin::settings_store::{EditedSettings, SettingsEdit};
+use crate::admin::workers::ADMIN_WORK;
 
 /// How long the members may take to apply a change.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+pub(super) use zkd_client::admin_api::overview::server_names;
+use zkd_client::admin_api::overview::{Member, Overview};
+use zkd_core::operations::health::{Liveness, failures_tolerated};
+use zkd_core::replication::peer::Mode;
+use zkd_core::replication::zab::{Ensemble, Membership};
+use zkd_core::wire::ids::Sid;
+
 use super::{ApiError, ApiResult};
-pub(super) use crate::client::overview::server_names;
-use crate::client::overview::{Member, Overview};
-use crate::operations::health::{Liveness, failures_tolerated};
-use crate::replication::peer::Mode;
-use crate::replication::zab::{Ensemble, Membership};
-use crate::server::admin::view::ServerView;
-use crate::wire::ids::Sid;
+use crate::admin::view::ServerView;
 
 pub(super) fn own_id(view: &ServerView) -> Option<i64> {
     view.info.my_id.map(|me| me.0)

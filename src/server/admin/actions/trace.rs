@@ -6,24 +6,24 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+pub use queue::TraceLine;
 use serde_json::json;
 use tokio::time::{MissedTickBehavior, interval, timeout};
+use zkd_client::admin_api::{TracePath, Traced};
+use zkd_core::database::pipeline::TraceKind;
+use zkd_core::replication::peer::Mode;
+use zkd_core::wire::ids::SessionId;
 
-pub(crate) use self::queue::TraceLine;
 use self::queue::{TraceFilter, TraceQueue};
 use super::{ActionCall, ApiError, ApiResult};
-use crate::client::api::{TracePath, Traced};
-use crate::database::pipeline::TraceKind;
-use crate::replication::peer::Mode;
-use crate::wire::ids::SessionId;
 
 /// The number of traces that may run on one server.
 const TRACES_MAX: usize = 4;
 const DURATION_DEFAULT_MS: u64 = 60_000;
 /// The default number of events after which a trace ends.
-pub(crate) const LIMIT_DEFAULT: u64 = 10_000;
+pub const LIMIT_DEFAULT: u64 = 10_000;
 /// The default number of events that a server sends in a second.
-pub(crate) const RATE_DEFAULT: u64 = 1000;
+pub const RATE_DEFAULT: u64 = 1000;
 /// How often in a second the waiting events are sent.
 const TICKS_PER_SECOND: u64 = 20;
 const TICKS_PER_DROP_REPORT: u64 = 5;

@@ -14,6 +14,8 @@ use hyper::{Request, Response, StatusCode};
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{interval, timeout};
+use zkd_client::admin_api::parameters::{Parameters, read};
+use zkd_core::events::Event;
 
 use super::super::actions::{ActionCall, line};
 use super::super::api_error::{ApiError, ApiResult};
@@ -23,8 +25,6 @@ use super::content::Content;
 use super::port::reply;
 use super::rights::Visitor;
 use super::routes::{AdminRoute, RouteHandler};
-use crate::client::api::parameters::{Parameters, read};
-use crate::events::Event;
 
 /// The maximum size of a request's body, bytes.
 const BODY_BYTES_MAX: usize = 64 << 10;

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use parking_lot::Mutex;
+use zkd_core::config::{SharedSettings, has_secret};
+use zkd_core::database::pipeline::audit_action;
+use zkd_core::time::{Instant, Millis};
 
 use super::super::api_error::ApiError;
 use super::super::view::ServerView;
 use super::rights::Visitor;
 use super::routes::AdminRoute;
-use crate::config::{SharedSettings, has_secret};
-use crate::database::pipeline::audit_action;
-use crate::time::{Instant, Millis};
 
 /// A continuous backup downloads all the time, so each caller gets one line for each route in this time.
 const SUMMARY_INTERVAL: Millis = Millis(600_000);

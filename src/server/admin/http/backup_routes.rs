@@ -10,6 +10,9 @@ use hyper::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER};
 use hyper::{Response, StatusCode};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
+use zkd_core::metrics::Counter;
+use zkd_core::time::Millis;
+use zkd_io::disk::{BackgroundPace, BackgroundSpeed};
 
 use super::super::api_error::{ApiError, ApiResult};
 use super::super::json::{Fields, field};
@@ -19,9 +22,6 @@ use super::downloads::{self, set_header};
 use super::port::parameter;
 use super::routes::{AdminRoute, HttpCall, HttpResult};
 use super::server::{Admin, document, error};
-use crate::disk::{BackgroundPace, BackgroundSpeed};
-use crate::metrics::Counter;
-use crate::time::Millis;
 
 /// If a restore fails early, the server still reads the rest of the request body for this time: a client that is sending does not
 /// read the response.

@@ -8,10 +8,9 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
-
-use crate::disk::BackgroundSpeed;
-use crate::time::{Instant, Millis, Now};
-use crate::wire::ids::Zxid;
+use zkd_core::time::{Instant, Millis, Now};
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::BackgroundSpeed;
 
 use super::content::FilePart;
 
@@ -227,8 +226,9 @@ impl Read for RequestBodyReader {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::time::WallTime;
+
     use super::*;
-    use crate::time::WallTime;
 
     #[test]
     fn one_successful_request_is_allowed_in_each_interval() {

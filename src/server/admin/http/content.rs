@@ -17,10 +17,10 @@ use hyper::body::{Body, Frame, SizeHint};
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::yield_now;
 use tokio::time::{Sleep, sleep};
+use zkd_io::disk::BackgroundPace;
 
 use super::super::sliced::SlicedReport;
-use crate::disk::BackgroundPace;
-use crate::server::admin::workers::ADMIN_WORK;
+use crate::admin::workers::ADMIN_WORK;
 
 /// Files are read and sent in chunks of this size, bytes.
 const CHUNK_BYTES: u64 = 32 * 1024;

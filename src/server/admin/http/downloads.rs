@@ -7,14 +7,14 @@ use bytes::{Bytes, BytesMut};
 use hyper::header::{ACCEPT_RANGES, CONTENT_RANGE, CONTENT_TYPE, HeaderName, HeaderValue, RANGE};
 use hyper::{Request, Response, StatusCode};
 use tokio::time::{Instant, timeout_at};
+use zkd_core::database::storage::txn_log::put_header;
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::{BackgroundPace, BackgroundSpeed};
 
 use super::backups::{BackupCommandError, BackupService, StoredSnapshot, StoredTxns};
 use super::content::{Content, FilePart};
 use super::port::{parameter, reply};
-use crate::database::storage::txn_log::put_header;
-use crate::disk::{BackgroundPace, BackgroundSpeed};
-use crate::server::admin::workers::ADMIN_WORK;
-use crate::wire::ids::Zxid;
+use crate::admin::workers::ADMIN_WORK;
 
 /// The longest that a request may wait for the next txn.
 const WAIT_MAX_SECONDS: u64 = 60;

@@ -13,13 +13,13 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixListener;
 use tokio::time::sleep;
+use zkd_client::admin_api::http_client::host_socket_address;
+use zkd_io::platform::fill_random;
+use zkd_io::security::tls::Stream;
+use zkd_io::sockets::local_peer::root_or_own_user;
 
 use super::connection_slots::ConnectionSlots;
 use super::port::{Caller, EXHAUSTED_WAIT, HttpHandler, serve_requests};
-use crate::client::admin::host_socket_address;
-use crate::platform::fill_random;
-use crate::security::Stream;
-use crate::sockets::local_peer::root_or_own_user;
 
 /// Opens a socket, and returns it with its name.
 pub(super) fn open() -> io::Result<(net::UnixListener, String)> {

@@ -20,19 +20,18 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::body::Incoming;
-use hyper::{Method, Request, Response, StatusCode};
-
 pub use backups::{BackupCommandError, BackupService, StoredSnapshot, StoredTxns, TakenSnapshot};
 pub use content::FilePart;
+use hyper::body::Incoming;
+use hyper::{Method, Request, Response, StatusCode};
 pub(super) use rights::{hears_strangers, lets_strangers_download};
 pub use server::AdminServer;
+use zkd_io::security::tls::TlsMode;
 
 use self::content::Content;
 use self::port::{Caller, HttpHandler, HttpPort, not_allowed, not_found, reply};
 use super::prometheus::scrape;
 use super::view::ServerView;
-use crate::security::TlsMode;
 
 /// The server cannot listen on an HTTP port.
 #[derive(Debug, thiserror::Error)]

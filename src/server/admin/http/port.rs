@@ -4,13 +4,12 @@
 //! only for commands that have one, and a connection is closed after the idle timeout. All commands run on this one thread, one
 //! after the other.
 
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
@@ -23,15 +22,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::runtime::Runtime;
 use tokio::time::{Sleep, sleep, timeout};
+use zkd_io::memory::free_pages;
+use zkd_io::net::{DescriptorReserve, PortKind};
+use zkd_io::security::tls::{Stream, TlsMode, certificate_fault};
+use zkd_io::sockets::listen::listen_on;
 
 use super::connection_slots::{BusySlot, ConnectionSlot, ConnectionSlots};
 use super::content::Content;
 use super::host_socket;
-use crate::free_pages;
-use crate::net::{DescriptorReserve, PortKind};
-use crate::security::tls::certificate_fault;
-use crate::security::{Stream, TlsMode};
-use crate::sockets::listen::listen_on;
 
 /// How many connections can wait to be accepted.
 const BACKLOG: i32 = 128;
@@ -207,7 +205,7 @@ async fn serve_connection(
     handler: &Arc<impl HttpHandler>,
 ) {
     let Ok(to) = socket.local_addr().map(|own| own.ip().to_canonical()) else { return };
-    crate::platform::keep_little_unsent(&socket2::SockRef::from(&socket));
+    zkd_io::platform::keep_little_unsent(&socket2::SockRef::from(&socket));
     let stream = match accept_tls(tls_mode, socket, idle).await {
         Ok(stream) => stream,
         Err(error) => {

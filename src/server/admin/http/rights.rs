@@ -6,6 +6,13 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hyper::StatusCode;
+use zkd_client::admin_api::http_client::DIGEST_IN_BASE64;
+use zkd_core::config::{AdminConfig, ConsoleAccess, HostPort, is_wildcard};
+use zkd_core::database::auth::{AuthConfig, Identity};
+use zkd_core::database::tree::SettingsZnode;
+use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::proto::{Acl, Auth, Perms};
+use zkd_io::sockets::resolve::resolve;
 
 use super::super::api_error::{ApiError, ApiResult};
 use super::super::member_info::client_ports;
@@ -13,13 +20,6 @@ use super::super::path_reader::PathReader;
 use super::super::view::ServerView;
 use super::console::ConsoleLogin;
 use super::port::Caller;
-use crate::client::admin::DIGEST_IN_BASE64;
-use crate::config::{AdminConfig, ConsoleAccess, HostPort, is_wildcard};
-use crate::database::auth::{AuthConfig, Identity};
-use crate::database::tree::SettingsZnode;
-use crate::sockets::resolve::resolve;
-use crate::wire::ids::Zxid;
-use crate::wire::proto::{Acl, Auth, Perms};
 
 /// What a route needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -181,13 +181,13 @@ impl Visitor {
 }
 
 /// Whether the admin port takes requests without a client certificate.
-pub(in crate::server::admin) const fn hears_strangers(config: &AdminConfig) -> bool {
+pub(in crate::admin) const fn hears_strangers(config: &AdminConfig) -> bool {
     let needs_certificate = config.force_https && !config.port_unification && config.needs_certificates;
     config.enabled && !needs_certificate
 }
 
 /// Whether a caller from another host can download the database with a login that it has made up.
-pub(in crate::server::admin) async fn lets_strangers_download(view: &ServerView, config: &AdminConfig) -> bool {
+pub(in crate::admin) async fn lets_strangers_download(view: &ServerView, config: &AdminConfig) -> bool {
     if !hears_strangers(config) {
         return false;
     }

@@ -7,6 +7,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
+use zkd_client::admin_api::parameters::Parameters;
+use zkd_client::admin_api::{self, Action};
+use zkd_core::database::pipeline::ClientPortKind;
+use zkd_core::replication::peer::Mode;
 
 use self::Methods::{Any, Get, Post};
 use super::super::actions::{self as act, ActionCall};
@@ -21,10 +25,6 @@ use super::rights::Rights::{self, Anyone, ConsoleUser, CurrentOperator, Database
 use super::rights::Visitor;
 use super::server::{self, Admin};
 use super::{backup_routes, console, shed};
-use crate::client::api::parameters::Parameters;
-use crate::client::api::{self, Action};
-use crate::database::pipeline::ClientPortKind;
-use crate::replication::peer::Mode;
 
 pub(super) struct AdminRoute {
     /// Its names, the primary one first.
@@ -141,11 +141,11 @@ macro_rules! http {
 macro_rules! action {
     ($request:ident, $methods:expr, $rights:expr, $audit:expr, $run:path) => {{
         let prepare: PrepareAction = |call, parameters| {
-            let request = api::$request::read(parameters)?;
-            let json = |response: <api::$request as Action>::Response| serde_json::json!(response);
+            let request = admin_api::$request::read(parameters)?;
+            let json = |response: <admin_api::$request as Action>::Response| serde_json::json!(response);
             Ok(Box::pin(async move { $run(&call, request).await.map(json) }))
         };
-        command(&[api::$request::NAME], $methods, $rights, $audit, RouteHandler::Action(prepare)).without_leader()
+        command(&[admin_api::$request::NAME], $methods, $rights, $audit, RouteHandler::Action(prepare)).without_leader()
     }};
 }
 
@@ -248,10 +248,10 @@ pub(super) static ROUTES: &[AdminRoute] = &[
 #[cfg(test)]
 mod tests {
     use serde_json::Value;
+    use zkd_core::replication::peer::{ExpirySets, RoleStatus};
 
     use super::super::super::tests::{member_view, view_of};
     use super::*;
-    use crate::replication::peer::{ExpirySets, RoleStatus};
 
     /// Whether a value has the form of a recorded one. In recordings, `<…>` replaces values that vary.
     fn fits(recorded: &Value, value: &Json) -> bool {

@@ -12,6 +12,12 @@ use hyper::header::{ALLOW, AUTHORIZATION, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
 use tokio::sync::SetOnce;
+use zkd_client::admin_api::http_client::{AdminUrl, HostSocket, LOADING};
+use zkd_core::config::{AdminConfig, ConsoleAccess, HostPort};
+use zkd_core::metrics::Counter;
+use zkd_core::replication::peer::Mode;
+use zkd_core::time::Millis;
+use zkd_io::security::tls::{Stream, Tls, TlsMode};
 
 use super::super::api_error::ApiError;
 use super::super::four_letter_words::NOT_SERVING;
@@ -26,12 +32,6 @@ use super::port::{Caller, HttpHandler, HttpPort, not_allowed, not_found, paramet
 use super::rights::Visitor;
 use super::routes::{AdminRoute, HttpCall, HttpResult, Methods, ROUTES, RouteHandler};
 use super::{HttpError, actions, probes};
-use crate::client::admin::{AdminUrl, HostSocket, LOADING};
-use crate::config::{AdminConfig, ConsoleAccess, HostPort};
-use crate::metrics::Counter;
-use crate::replication::peer::Mode;
-use crate::security::{Stream, Tls, TlsMode};
-use crate::time::Millis;
 
 /// The admin server with its open port.
 pub struct AdminServer {

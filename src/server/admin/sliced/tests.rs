@@ -1,7 +1,8 @@
+use zkd_core::replication::peer::RoleStatus;
+
 use super::super::json::{field, print};
 use super::super::tests::view_of;
 use super::*;
-use crate::replication::peer::RoleStatus;
 
 #[test]
 fn a_document_in_slices_is_printed_as_a_whole_one() {

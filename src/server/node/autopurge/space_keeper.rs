@@ -1,28 +1,28 @@
 //! The thread that watches the space on a server's volumes, and carries out the decisions of [`SpaceFacts`].
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use zkd_core::config::Compression;
+use zkd_core::database::pipeline::SharedDatabase;
+use zkd_core::database::storage::log_files::{files_from, list_logs};
+use zkd_core::database::storage::retention::SNAPSHOTS_MIN;
+use zkd_core::database::tree::RECORD_BYTES;
+use zkd_core::metrics::Metrics;
+use zkd_core::operations::purge::{LastAttempt, PurgeSteps, is_committed, old_files};
+use zkd_core::replication::peer::LogProgress;
+use zkd_core::time::{self, Millis};
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::{DiskUsage, FreeingPace, RealDisk, free_at_once, free_padding, is_freeing};
 
 use super::remove_files;
 use super::space_plan::SpaceFacts;
 use super::space_warnings::SpaceWarnings;
-use crate::database::pipeline::SharedDatabase;
-use crate::database::storage::compression::Compression;
-use crate::database::storage::log_files::{files_from, list_logs};
-use crate::database::storage::retention::SNAPSHOTS_MIN;
-use crate::database::tree::RECORD_BYTES;
-use crate::disk::{DiskUsage, FreeingPace, RealDisk, free_at_once, free_padding, is_freeing};
-use crate::metrics::Metrics;
-use crate::operations::purge::{LastAttempt, PurgeSteps, is_committed, old_files};
-use crate::replication::peer::LogProgress;
-use crate::server::node::config::settings::ServerSettings;
-use crate::server::node::event_loop::EventLoopHandle;
-use crate::server::node::files::snapshot_writer::SnapshotTask;
-use crate::time::{self, Millis};
-use crate::wire::ids::Zxid;
+use crate::node::config::settings::ServerSettings;
+use crate::node::event_loop::EventLoopHandle;
+use crate::node::files::snapshot_writer::SnapshotTask;
 
 /// What a snapshot has for each session: its id and its timeout.
 const SESSION_BYTES: u64 = 8 + 4;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::disk::Volume;
+use zkd_io::disk::Volume;
 
 const MIB: u64 = 1 << 20;
 /// With this much room the log is not short of space, however large the volume is.

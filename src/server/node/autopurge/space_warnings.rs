@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use zkd_core::metrics::Metrics;
+
 use super::space_plan::SpaceFacts;
-use crate::metrics::Metrics;
 
 /// A warning is logged at most this often.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(600);

@@ -7,27 +7,24 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use zkd_core::config::Compression;
+use zkd_core::database::pipeline::DatabaseBuilder;
+use zkd_core::database::storage::snapshot::read_snapshot;
+use zkd_core::database::storage::snapshot_files::SnapshotFile;
+use zkd_core::database::tree::TreeOptions;
+use zkd_core::metrics::BasicSummary;
+use zkd_core::replication::peer::{Input, SnapshotStart};
+use zkd_core::wire::ids::{Epoch, Zxid};
+use zkd_core::wire::txn::TxnDigest;
+use zkd_io::disk::{BackgroundSpeed, LoaderThreads};
 
 use super::stored_backups::StoredBackups;
-use crate::database::pipeline::DatabaseBuilder;
-use crate::database::storage::compression::Compression;
-use crate::database::storage::snapshot::read_snapshot;
-use crate::database::storage::snapshot_files::SnapshotFile;
-use crate::database::tree::TreeOptions;
-use crate::disk::BackgroundSpeed;
-use crate::disk::LoaderThreads;
-use crate::metrics::BasicSummary;
-use crate::replication::peer::{Input, SnapshotStart};
-use crate::server::admin::{BackupCommandError, BackupService, ServerView, StoredSnapshot, StoredTxns, TakenSnapshot};
-use crate::server::node::clock::millis;
-use crate::server::node::config::settings::ServerSettings;
-use crate::server::node::event_loop::EventLoopHandle;
-use crate::server::node::files::snapshot_writer::SnapshotTask;
-use crate::server::node::recovery::server_data::ServerData;
-use crate::wire::ids::{Epoch, Zxid};
-use crate::wire::txn::TxnDigest;
-
-const LOG_TARGET: &str = "zkd::server::node::backups";
+use crate::admin::{BackupCommandError, BackupService, ServerView, StoredSnapshot, StoredTxns, TakenSnapshot};
+use crate::node::clock::millis;
+use crate::node::config::settings::ServerSettings;
+use crate::node::event_loop::EventLoopHandle;
+use crate::node::files::snapshot_writer::SnapshotTask;
+use crate::node::recovery::server_data::ServerData;
 
 /// How long `snapshot` waits for another snapshot to finish.
 const BUSY_MAX: Duration = Duration::from_secs(60);
@@ -75,7 +72,6 @@ impl BackupService for ServerBackups {
         let began = Instant::now();
         let new_database = self.read(source)?;
         tracing::warn!(
-            target: LOG_TARGET,
             zxid = %new_database.last_zxid(),
             "replacing the database of this server, as requested by the admin command restore"
         );
@@ -186,7 +182,6 @@ impl ServerBackups {
             && expected.tree != found
         {
             tracing::warn!(
-                target: LOG_TARGET,
                 said = expected.tree,
                 found,
                 "the digest in the restored snapshot does not match its tree; check the data"

@@ -5,9 +5,8 @@
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
-
-use crate::database::storage::txns_after::RecordPosition;
-use crate::wire::ids::Zxid;
+use zkd_core::database::storage::txns_after::RecordPosition;
+use zkd_core::wire::ids::Zxid;
 
 /// The log thread reports about one position for each MiB, so this covers the last 4 GiB.
 const WRITTEN_MAX: usize = 4096;

@@ -4,18 +4,17 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::log_index::LogIndex;
-use crate::database::storage::snapshot_files::{list_snapshots, looks_complete};
-use crate::database::storage::txn_log::{LogError, LogFault};
-use crate::database::storage::txns_after::{KnownHistory, LogPart, TxnsAfter, find_txns_after};
-use crate::disk::{BackgroundPace, BackgroundSpeed, Directory, RealDisk, ReportingDisk};
-use crate::metrics::Metrics;
-use crate::replication::peer::HistoryExtent;
-use crate::server::admin::{BackupCommandError, FilePart, StoredSnapshot, StoredTxns};
-use crate::server::node::event_loop::EventLoopHandle;
-use crate::wire::ids::Zxid;
+use zkd_core::database::storage::snapshot_files::{list_snapshots, looks_complete};
+use zkd_core::database::storage::txn_log::{LogError, LogFault};
+use zkd_core::database::storage::txns_after::{KnownHistory, LogPart, TxnsAfter, find_txns_after};
+use zkd_core::metrics::Metrics;
+use zkd_core::replication::peer::HistoryExtent;
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::{BackgroundPace, BackgroundSpeed, Directory, RealDisk, ReportingDisk};
 
-const LOG_TARGET: &str = "zkd::server::node::stored_backups";
+use super::log_index::LogIndex;
+use crate::admin::{BackupCommandError, FilePart, StoredSnapshot, StoredTxns};
+use crate::node::event_loop::EventLoopHandle;
 
 /// The approximate size of the txns in one response, bytes.
 const RESPONSE_BYTES: u64 = 16 << 20;
@@ -95,7 +94,6 @@ impl StoredBackups {
                 Err(error @ LogError { fault: LogFault::Io(_), .. }) => return Err(failed(error)),
                 Err(error) => {
                     tracing::warn!(
-                        target: LOG_TARGET,
                         %error,
                         "a part of the log is damaged; a backup needs a new snapshot"
                     );

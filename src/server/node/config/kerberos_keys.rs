@@ -5,15 +5,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::config::{AcceptedLogins, Config, KerberosClient, KerberosConfig, KerberosService, OwnLogin};
-use crate::database::auth::sasl::{PrincipalNames, TicketAcceptor};
-use crate::net::ShownLogin;
-use crate::security::keytab_files::{keytab_path, read_keytab};
-use crate::security::watched_files::{WatchedFiles, reload_regularly};
-use crate::security::{KerberosLogin, kerberos_credentials, krb5_conf};
-use crate::wire::kerberos::{Acceptor, EncryptionType, Keytab, Krb5Conf, Principal, ReplayCache};
-
-const LOG_TARGET: &str = "zkd::server::node::kerberos_keys";
+use zkd_core::config::{AcceptedLogins, Config, KerberosClient, KerberosConfig, KerberosService, OwnLogin};
+use zkd_core::database::auth::sasl::{PrincipalNames, TicketAcceptor};
+use zkd_core::wire::kerberos::{Acceptor, EncryptionType, Keytab, Krb5Conf, Principal, ReplayCache};
+use zkd_io::net::ShownLogin;
+use zkd_io::security::keytab_files::{keytab_path, read_keytab};
+use zkd_io::security::watched_files::{WatchedFiles, reload_regularly};
+use zkd_io::security::{KerberosLogin, kerberos_credentials, krb5_conf};
 
 /// Why this server cannot use Kerberos. The messages begin with the place in the JAAS configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -90,7 +88,7 @@ pub struct KerberosKeys {
 
 impl KerberosKeys {
     /// Reads `krb5.conf` if the JAAS configuration has keytabs or ticket caches.
-    pub(crate) fn load(config: &Config) -> Result<Self, KerberosKeysError> {
+    pub fn load(config: &Config) -> Result<Self, KerberosKeysError> {
         let sasl = &config.sasl;
         let for_clients = matches!(sasl.logins, Some(AcceptedLogins::Kerberos(_)));
         let for_incoming_servers = matches!(sasl.quorum.accepted, Some(AcceptedLogins::Kerberos(_)));
@@ -103,17 +101,18 @@ impl KerberosKeys {
     }
 
     /// Reads `krb5.conf`.
-    pub(crate) fn new(settings: &KerberosConfig) -> Result<Self, KerberosKeysError> {
+    pub fn new(settings: &KerberosConfig) -> Result<Self, KerberosKeysError> {
         let conf = krb5_conf(settings).map_err(|error| KerberosKeysError::Configuration(error.to_string()))?;
         Ok(Self { conf: Arc::new(conf), ..Self::default() })
     }
 
-    pub(crate) fn conf(&self) -> &Krb5Conf {
+    /// The content of `krb5.conf`.
+    pub fn conf(&self) -> &Krb5Conf {
         &self.conf
     }
 
     /// The mapping from principals to the user names in ACLs.
-    pub(in crate::server::node) fn names(&self, config: &Config) -> PrincipalNames {
+    pub(in crate::node) fn names(&self, config: &Config) -> PrincipalNames {
         let kerberos = &config.kerberos;
         PrincipalNames {
             rules: kerberos.name_rules.clone(),
@@ -124,7 +123,7 @@ impl KerberosKeys {
     }
 
     /// Reads the keytab of a service. From now on it is read again when it changes.
-    pub(in crate::server::node) fn acceptor(
+    pub(in crate::node) fn acceptor(
         &mut self,
         service: &KerberosService,
     ) -> Result<Arc<TicketAcceptor>, KerberosKeysError> {
@@ -141,7 +140,7 @@ impl KerberosKeys {
 
     /// How this server authenticates to other servers, whose principal is `service`. It contacts a KDC only when it connects to
     /// them.
-    pub(in crate::server::node) fn login(
+    pub(in crate::node) fn login(
         &self,
         client: &KerberosClient,
         service: &str,
@@ -157,14 +156,14 @@ impl KerberosKeys {
     }
 
     /// Reads the keytab of a section for incoming connections.
-    pub(crate) fn service_keytab(&self, service: &KerberosService) -> Result<LoadedKeytab, KerberosKeysError> {
+    pub fn service_keytab(&self, service: &KerberosService) -> Result<LoadedKeytab, KerberosKeysError> {
         let file = keytab_path(&service.keytab, service.is_default_keytab, &self.conf);
         self.keys(service.principal.as_deref(), &file, &service.place)
     }
 
     /// Reads the keytab of a section for outgoing connections, if it has one. As in Java, a section with a ticket cache can do
     /// without its keytab.
-    pub(crate) fn client_keytab(&self, client: &KerberosClient) -> Result<Option<LoadedKeytab>, KerberosKeysError> {
+    pub fn client_keytab(&self, client: &KerberosClient) -> Result<Option<LoadedKeytab>, KerberosKeysError> {
         let Some(keytab) = &client.keytab else { return Ok(None) };
         let file = keytab_path(keytab, client.is_default_keytab, &self.conf);
         let keys = self.keys(client.principal.as_deref(), &file, &client.place);
@@ -200,23 +199,24 @@ impl KerberosKeys {
     }
 
     /// Starts a thread that reads changed keytabs again, for as long as the process runs.
-    pub(in crate::server::node) fn reload_on_change(&self) -> io::Result<()> {
+    pub(in crate::node) fn reload_on_change(&self) -> io::Result<()> {
         reload_regularly("keytabs", self.keytabs.clone(), |keytab| keytab.reload())
     }
 }
 
 /// A keytab that has a key for its principal.
 #[derive(Debug)]
-pub(crate) struct LoadedKeytab {
-    pub(crate) file: PathBuf,
+pub struct LoadedKeytab {
+    /// Where it was read.
+    pub file: PathBuf,
     /// `None`: every principal in the keytab.
-    pub(crate) principal: Option<Principal>,
+    pub principal: Option<Principal>,
     keys: Keytab,
 }
 
 impl LoadedKeytab {
     /// The encryption types of the principal's keys.
-    pub(crate) fn types(&self) -> Vec<EncryptionType> {
+    pub fn types(&self) -> Vec<EncryptionType> {
         let own = match &self.principal {
             Some(principal) => self.keys.keys_of(principal),
             None => self.keys.entries().iter().collect(),
@@ -262,13 +262,11 @@ impl ServiceKeytab {
             Some(Ok(())) => {
                 let principal = self.principal.as_ref().map_or_else(|| "*".to_owned(), Principal::to_string);
                 tracing::info!(
-                    target: LOG_TARGET,
                     %keytab, %principal,
                     "the keytab has changed, and its keys are in use"
                 );
             }
             Some(Err(reason)) => tracing::warn!(
-                target: LOG_TARGET,
                 %keytab,
                 reason,
                 "the keytab has changed and cannot be used. The old keys stay in use until it is corrected"

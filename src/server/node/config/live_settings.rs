@@ -2,30 +2,31 @@
 
 use std::sync::Arc;
 
+use zkd_core::config::{AcceptedLogins, Config, DynamicConfig, HostResources, QuorumSaslConfig};
+use zkd_core::database::auth::sasl::{SaslLogins, SaslMechanism};
+use zkd_core::database::pipeline::ClientLimits;
+use zkd_core::metrics::SettingsTrust;
+use zkd_core::replication::peer::{Input, ReloadedSettings};
+use zkd_io::disk::Directory;
+use zkd_io::net::ClientContext;
+
 use super::peer_config::peer_limits;
 use super::settings::{ServerSettings, SettingsError};
-use crate::config::{AcceptedLogins, Config, DynamicConfig, HostResources, QuorumSaslConfig};
-use crate::database::auth::sasl::{SaslLogins, SaslMechanism};
-use crate::database::pipeline::ClientLimits;
-use crate::disk::Directory;
-use crate::metrics::SettingsTrust;
-use crate::net::ClientContext;
-use crate::replication::peer::{Input, ReloadedSettings};
-use crate::server::admin::{ServerView, announce};
-use crate::server::node::event_loop::EventLoopHandle;
+use crate::admin::{ServerView, announce};
+use crate::node::event_loop::EventLoopHandle;
 
 /// The parts of a running server whose settings a reload changes.
 #[derive(Clone)]
 pub struct LiveSettings {
-    pub(in crate::server::node) view: ServerView,
-    pub(in crate::server::node) clients: Arc<ClientContext>,
-    pub(in crate::server::node) event_loop: EventLoopHandle,
+    pub(in crate::node) view: ServerView,
+    pub(in crate::node) clients: Arc<ClientContext>,
+    pub(in crate::node) event_loop: EventLoopHandle,
     /// The cores and the memory that the server has divided at its start. The limits of the cgroup may have changed since, but
     /// the threads and the queues keep their shares.
-    pub(in crate::server::node) host: HostResources,
+    pub(in crate::node) host: HostResources,
     /// What set the limit on memory at the start.
-    pub(in crate::server::node) memory_source: &'static str,
-    pub(in crate::server::node) snapshot_dir: Directory,
+    pub(in crate::node) memory_source: &'static str,
+    pub(in crate::node) snapshot_dir: Directory,
 }
 
 impl LiveSettings {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use zkd_core::database::pipeline::SharedDatabase;
+use zkd_core::metrics::Metrics;
+use zkd_core::replication::peer::{PeerConfig, PeerLimits};
+use zkd_core::wire::ids::Sid;
+
 use super::settings::ServerSettings;
-use crate::database::pipeline::SharedDatabase;
-use crate::metrics::Metrics;
-use crate::replication::peer::{PeerConfig, PeerLimits};
-use crate::wire::ids::Sid;
 
 /// A standalone server issues session ids as server 1 (CL-08).
 const STANDALONE_SID: Sid = Sid(1);

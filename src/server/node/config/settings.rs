@@ -4,21 +4,23 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use zkd_core::config::{AcceptedLogins, Config, HostPort, HostResources, MemoryBudget, OwnLogin};
+use zkd_core::database::auth::sasl::{ClientLoginConfig, NonceGenerator, SaslLogins, SaslMechanism};
+use zkd_core::database::auth::{AuthConfig, Confinement, EnsembleNames, Identity};
+use zkd_core::database::pipeline::DatabaseLimits;
+use zkd_core::database::storage::recovery::RecoveryOptions;
+use zkd_core::database::tree::{TreeOptions, TtlEncoding};
+use zkd_core::replication::peer::EnsembleConfig;
+use zkd_core::replication::zab::{ElectionConfig, ElectionLink, EnsembleError, Membership};
+use zkd_core::time::Millis;
+use zkd_core::wire::ids::Sid;
+use zkd_io::disk::{Directories, LogOptions};
+use zkd_io::memory::memory_limit::host_resources;
+use zkd_io::net::{ElectionPortConfig, QuorumLoginConfig, QuorumPortConfig, QuorumSasl, ShownLogin};
+use zkd_io::security::secret_bytes;
+use zkd_io::security::tls::QuorumTls;
+
 use super::kerberos_keys::{KerberosKeys, KerberosKeysError};
-use crate::config::{AcceptedLogins, Config, HostPort, HostResources, MemoryBudget, OwnLogin};
-use crate::database::auth::sasl::{ClientLoginConfig, NonceGenerator, SaslLogins, SaslMechanism};
-use crate::database::auth::{AuthConfig, Confinement, EnsembleNames, Identity};
-use crate::database::pipeline::DatabaseLimits;
-use crate::database::storage::recovery::RecoveryOptions;
-use crate::database::tree::{TreeOptions, TtlEncoding};
-use crate::disk::{Directories, LogOptions};
-use crate::net::{ElectionPortConfig, QuorumLoginConfig, QuorumPortConfig, QuorumSasl, ShownLogin};
-use crate::replication::peer::EnsembleConfig;
-use crate::replication::zab::{ElectionConfig, ElectionLink, EnsembleError, Membership};
-use crate::security::{QuorumTls, secret_bytes};
-use crate::server::node::memory::memory_limit::host_resources;
-use crate::time::Millis;
-use crate::wire::ids::Sid;
 
 /// How long an empty server with `bootstrapOnce` waits for an existing ensemble.
 const BOOTSTRAP_WAIT: Millis = Millis(2000);
@@ -99,7 +101,7 @@ impl ServerSettings {
         Self::on_host(config, host, memory_source)
     }
 
-    pub(in crate::server::node) fn on_host(
+    pub(in crate::node) fn on_host(
         config: &Config,
         host: HostResources,
         memory_source: &'static str,
@@ -156,17 +158,17 @@ impl ServerSettings {
     }
 
     /// The address of `clientPort` at the start. A reconfiguration can move the port later.
-    pub(in crate::server::node) fn client_listen_address(&self) -> Option<String> {
+    pub(in crate::node) fn client_listen_address(&self) -> Option<String> {
         self.client_address.as_ref().map(HostPort::listen)
     }
 
     /// The address of `secureClientPort`.
-    pub(in crate::server::node) fn secure_listen_address(&self) -> Option<String> {
+    pub(in crate::node) fn secure_listen_address(&self) -> Option<String> {
         self.secure_address.as_ref().map(HostPort::listen)
     }
 
     /// What the database limits by itself.
-    pub(in crate::server::node) fn database_limits(&self) -> DatabaseLimits {
+    pub(in crate::node) fn database_limits(&self) -> DatabaseLimits {
         DatabaseLimits {
             request_bytes_max: self.config.frame_bytes_max,
             old_versions: self.budget.old_versions,
@@ -176,13 +178,13 @@ impl ServerSettings {
     }
 
     /// How many txns the server keeps in memory for learners.
-    pub(in crate::server::node) fn history_txns(&self) -> usize {
+    pub(in crate::node) fn history_txns(&self) -> usize {
         if self.ensemble.is_some() { self.config.quorum.commit_log_count } else { 0 }
     }
 }
 
 /// Makes a path absolute as Java does: without resolving `..` or links.
-pub(in crate::server::node) fn absolute(dir: &Path) -> PathBuf {
+pub(in crate::node) fn absolute(dir: &Path) -> PathBuf {
     std::env::current_dir().map_or_else(|_| dir.to_owned(), |current| current.join(dir))
 }
 

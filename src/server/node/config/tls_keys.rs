@@ -3,16 +3,15 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use zkd_core::config::TlsConfig;
+use zkd_core::metrics::Warning;
+use zkd_io::security::tls::{PeerDemands, QuorumTls, Tls, TlsError};
+use zkd_io::security::watched_files::reload_regularly;
 
 use super::settings::ServerSettings;
-use crate::config::TlsConfig;
-use crate::metrics::Warning;
-use crate::security::tls::PeerDemands;
-use crate::security::watched_files::reload_regularly;
-use crate::security::{QuorumTls, Tls, TlsError};
-
-const LOG_TARGET: &str = "zkd::server::node::tls_keys";
 
 /// How often the log repeats that a certificate expires soon, seconds.
 const REMINDER_S: i64 = 86_400;
@@ -115,11 +114,7 @@ impl CertificateWatch {
             && now_s - self.warned_s.load(Relaxed) >= REMINDER_S
         {
             self.warned_s.store(now_s, Relaxed);
-            tracing::warn!(
-                target: LOG_TARGET,
-                hours_left = seconds_left / 3600,
-                "a certificate of this server, or its CA, expires soon"
-            );
+            tracing::warn!(hours_left = seconds_left / 3600, "a certificate of this server, or its CA, expires soon");
         }
     }
 }

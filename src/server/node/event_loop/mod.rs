@@ -20,20 +20,20 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Handle, RuntimeMetrics};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::yield_now;
+use zkd_core::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
+use zkd_core::metrics::BasicSummary;
+use zkd_core::replication::peer::{ExpirySets, Input, Mode, PeerCounters, QuorumPeer, StateMachine, VoterTooSmall};
+use zkd_core::replication::zab::Ensemble;
+use zkd_core::time::{self, Millis, Now, earliest};
+use zkd_core::wire::ids::{ConnectionId, Zxid};
+use zkd_io::net::{ClientEventSink, Clock, FlowPermit, PeerInputSink};
 
 use self::output_executor::OutputExecutor;
 use self::ticker::Ticker;
 use self::work_times::WorkTimer;
 use super::clock::millis;
 use super::files::restart_files::CommittedZxidFile;
-use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
-use crate::metrics::BasicSummary;
-use crate::net::{ClientEventSink, Clock, FlowPermit, PeerInputSink};
-use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, QuorumPeer, StateMachine, VoterTooSmall};
-use crate::replication::zab::Ensemble;
-use crate::server::admin::EventLoopQueries;
-use crate::time::{self, Millis, Now, earliest};
-use crate::wire::ids::{ConnectionId, Zxid};
+use crate::admin::EventLoopQueries;
 
 /// The maximum number of messages that the event loop takes from its queue at once.
 const INPUTS_MAX: usize = 1024;

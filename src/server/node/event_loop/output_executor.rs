@@ -7,16 +7,16 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, mpsc};
+use zkd_core::config::MemoryBudget;
+use zkd_core::metrics::{Counter, Metrics};
+use zkd_core::replication::peer::{Output, RoleStatus};
+use zkd_io::net::ClientContext;
 
 use super::EventLoopHandle;
 use super::role_times::RoleTimes;
-use crate::config::MemoryBudget;
-use crate::metrics::{Counter, Metrics};
-use crate::net::ClientContext;
-use crate::replication::peer::{Output, RoleStatus};
-use crate::server::admin::SharedRoleStatus;
-use crate::server::node::files::file_queue::FileQueue;
-use crate::server::node::ports::ensemble_ports::EnsembleOutputs;
+use crate::admin::SharedRoleStatus;
+use crate::node::files::file_queue::FileQueue;
+use crate::node::ports::ensemble_ports::EnsembleOutputs;
 
 /// Scripts expect the configuration files to be written when `reconfig` returns, as they are with Apache. So the event loop waits
 /// for them, but for less than the interval between heartbeats.

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::metrics::{BasicSummary, Counter, Metrics};
-use crate::replication::peer::Mode;
-use crate::server::node::clock::millis;
+use zkd_core::metrics::{BasicSummary, Counter, Metrics};
+use zkd_core::replication::peer::Mode;
+
+use crate::node::clock::millis;
 
 /// Measures the time without a role.
 #[derive(Debug)]

@@ -1,11 +1,9 @@
 //! The threads on which connections and the event loop run.
 
-use std::io;
-use std::thread;
+use std::{io, thread};
 
 use tokio::runtime::{Builder, Handle};
-
-use crate::free_pages;
+use zkd_io::memory::free_pages;
 
 /// A busy thread runs this many tasks before it checks its sockets. One task may serve many connections (`net::carrier`), so
 /// this is less than tokio's default.

@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-use crate::net::Clock;
-use crate::time::{AtomicOptionInstant, Instant};
+use zkd_core::time::{AtomicOptionInstant, Instant};
+use zkd_io::net::Clock;
 
 /// How often the thread reports that the event loop has not handled the last tick yet.
 const LATE_INTERVAL: Duration = Duration::from_millis(50);
@@ -71,8 +71,9 @@ mod tests {
     use std::sync::atomic::AtomicU64;
     use std::sync::mpsc::channel;
 
+    use zkd_core::time::{Now, WallTime};
+
     use super::*;
-    use crate::time::{Now, WallTime};
 
     /// The test sets the time, so that the speed of the machine does not matter.
     #[derive(Default)]

@@ -5,8 +5,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use crate::metrics::{AdvancedSummary, BasicSummary, Metrics};
-use crate::server::node::clock::millis;
+use zkd_core::metrics::{AdvancedSummary, BasicSummary, Metrics};
+
+use crate::node::clock::millis;
 
 /// The time and the peer's counters when it began to handle an input.
 pub(crate) struct WorkTimer {

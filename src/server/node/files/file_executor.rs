@@ -6,17 +6,17 @@ use std::sync::Arc;
 use anyhow::anyhow;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
+use zkd_core::database::storage::disk::is_full;
+use zkd_core::database::storage::epochs::{EpochError, EpochFile, write_epoch};
+use zkd_core::replication::peer::{Input, Output};
+use zkd_core::replication::zab::EnsembleRecord;
 
 use super::log_files::LogFiles;
 use super::member_files::MemberFiles;
 use super::snapshot_writer::SnapshotTask;
 use super::space_wait::SpaceWait;
-use crate::database::storage::disk::is_full;
-use crate::database::storage::epochs::{EpochError, EpochFile, write_epoch};
-use crate::replication::peer::{Input, Output};
-use crate::replication::zab::EnsembleRecord;
-use crate::server::node::event_loop::EventLoopHandle;
-use crate::server::node::integrity::kept_files::KeptFiles;
+use crate::node::event_loop::EventLoopHandle;
+use crate::node::integrity::kept_files::KeptFiles;
 
 pub(crate) struct FileExecutor {
     pub(crate) log: LogFiles,

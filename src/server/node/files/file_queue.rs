@@ -3,18 +3,17 @@
 //! Work that blocks goes to a thread, and so does everything after it until that thread is idle again. So while a server only
 //! appends to its log, no other thread is involved.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use parking_lot::{Condvar, Mutex};
+use zkd_core::metrics::Metrics;
+use zkd_core::replication::peer::{FileWork, Input, Output};
+use zkd_io::memory::free_pages;
 
 use super::file_executor::FileExecutor;
-use crate::free_pages;
-use crate::metrics::Metrics;
-use crate::replication::peer::{FileWork, Input, Output};
 
 /// How often a server that stops checks whether the work on its files waits for space.
 const FULL_DISK_CHECK: Duration = Duration::from_millis(100);

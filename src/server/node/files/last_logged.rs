@@ -6,23 +6,21 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-
-use crate::database::storage::flushed_zxid::{FLUSHED_FILE, write_flushed};
-use crate::database::storage::last_logged::{
+use zkd_core::database::storage::flushed_zxid::{FLUSHED_FILE, write_flushed};
+use zkd_core::database::storage::last_logged::{
     LAST_LOGGED_FILE, read_last_logged, remove_last_logged, write_last_logged,
 };
-use crate::database::storage::{Dir, Disk};
-use crate::disk::RealDisk;
-use crate::wire::ids::Zxid;
-use crate::workers::FILE_WORK;
-
-const LOG_TARGET: &str = "zkd::server::node::last_logged";
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::RealDisk;
+use zkd_io::workers::FILE_WORK;
 
 /// `flushedZxid` is written at most this often.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
@@ -122,7 +120,6 @@ impl LastLoggedFile {
         let _one_at_a_time = self.writing.lock();
         if let Err(error) = write_last_logged(&*self.disk, Zxid(self.durable.load(Relaxed)), &self.data_log_dir) {
             tracing::warn!(
-                target: LOG_TARGET,
                 "cannot write {LAST_LOGGED_FILE}: {error}; until it is written, a start may not notice that logs are missing"
             );
         }
@@ -155,7 +152,6 @@ impl LastLoggedFile {
         let this = Arc::clone(self);
         if let Err(error) = FILE_WORK.begin(move || this.write()) {
             tracing::warn!(
-                target: LOG_TARGET,
                 %error,
                 "cannot start a thread to write {LAST_LOGGED_FILE}; until it is written, a start may not notice \
                  that logs are missing"

@@ -7,32 +7,30 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
+use zkd_core::config::MemoryBudget;
+use zkd_core::database::storage::log_range::read_txns_between;
+use zkd_core::database::storage::recovery::RecoveryOptions;
+use zkd_core::database::storage::repair::RepairStep;
+use zkd_core::database::storage::snapshot_files::list_snapshots;
+use zkd_core::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
+use zkd_core::database::storage::{Dir, Disk, Durable};
+use zkd_core::database::tree::TreeOptions;
+use zkd_core::metrics::{AdvancedSummary, BasicSummary};
+use zkd_core::replication::peer::{DatabaseLoader, Input, ReloadedDatabase};
+use zkd_core::time::Millis;
+use zkd_core::wire::ids::{LinkId, Zxid};
+use zkd_io::disk::{LogOptions, LogReport, LogWriter, RealDisk, WaitedTxns, WriterThread, load_database};
+use zkd_io::workers::FILE_WORK;
 
 use super::last_logged::LastLoggedFile;
-use crate::config::MemoryBudget;
-use crate::database::storage::log_range::read_txns_between;
-use crate::database::storage::recovery::RecoveryOptions;
-use crate::database::storage::repair::RepairStep;
-use crate::database::storage::snapshot_files::list_snapshots;
-use crate::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
-use crate::database::storage::{Dir, Disk, Durable};
-use crate::database::tree::TreeOptions;
-use crate::disk::{LogOptions, LogReport, LogWriter, RealDisk, WaitedTxns, WriterThread, load_database};
-use crate::metrics::{AdvancedSummary, BasicSummary};
-use crate::replication::peer::{DatabaseLoader, Input, ReloadedDatabase};
-use crate::server::admin::ServerView;
-use crate::server::node::clock::millis;
-use crate::server::node::config::settings::ServerSettings;
-use crate::server::node::event_loop::EventLoopHandle;
-use crate::server::node::integrity::damaged_files::carry_out_repair;
-use crate::server::node::integrity::needed_files::NeededFiles;
-use crate::server::node::integrity::scrubber::ScrubTrigger;
-use crate::server::node::recovery::server_data::ServerData;
-use crate::time::Millis;
-use crate::wire::ids::{LinkId, Zxid};
-use crate::workers::FILE_WORK;
-
-const LOG_TARGET: &str = "zkd::server::node::log_files";
+use crate::admin::ServerView;
+use crate::node::clock::millis;
+use crate::node::config::settings::ServerSettings;
+use crate::node::event_loop::EventLoopHandle;
+use crate::node::integrity::damaged_files::carry_out_repair;
+use crate::node::integrity::needed_files::NeededFiles;
+use crate::node::integrity::scrubber::ScrubTrigger;
+use crate::node::recovery::server_data::ServerData;
 
 /// A flush that takes longer may be the reason why a request is slow.
 const SLOW_FLUSH: Duration = Duration::from_millis(100);
@@ -139,7 +137,6 @@ impl LogFiles {
         self.stop_writer();
         let plan = plan_cleanup_after_snapshot(&*self.disk, zxid, self.recovery.body_bytes_max)?;
         tracing::info!(
-            target: LOG_TARGET,
             %zxid, ?plan,
             "removing logs and snapshots above this zxid: a snapshot of the leader has replaced the database"
         );
@@ -196,7 +193,6 @@ impl LogFiles {
         let result = match plan_truncation(&*self.disk, zxid, self.recovery.body_bytes_max)? {
             Some(plan) => {
                 tracing::info!(
-                    target: LOG_TARGET,
                     %zxid, ?plan,
                     "removing txns above this zxid, which the leader does not have"
                 );
@@ -229,11 +225,7 @@ impl LogFiles {
             let txns = match read() {
                 Ok(txns) => txns,
                 Err(error) => {
-                    tracing::warn!(
-                        target: LOG_TARGET,
-                        error,
-                        "cannot read the log for a learner; sending it a snapshot instead"
-                    );
+                    tracing::warn!(error, "cannot read the log for a learner; sending it a snapshot instead");
                     scrub.scrub_soon();
                     None
                 }
@@ -242,7 +234,6 @@ impl LogFiles {
         };
         if let Err(error) = FILE_WORK.begin(work) {
             tracing::error!(
-                target: LOG_TARGET,
                 %error,
                 "cannot start a thread to read the log for a learner; sending it a snapshot instead"
             );
@@ -307,16 +298,12 @@ pub(crate) fn log_reports(
         }
         LogReport::SizeLimit(_) => event_loop.send(Input::LogFileFull),
         LogReport::Full(reason) => {
-            tracing::error!(
-                target: LOG_TARGET,
-                reason,
-                "the disk is full: writes wait until there is space again"
-            );
+            tracing::error!(reason, "the disk is full: writes wait until there is space again");
             metrics.pulse.set_disk_full(true);
             event_loop.send(Input::DiskFull { is_full: true });
         }
         LogReport::SpaceAgain => {
-            tracing::warn!(target: LOG_TARGET, "there is space on the disk again: accepting writes");
+            tracing::warn!("there is space on the disk again: accepting writes");
             metrics.pulse.set_disk_full(false);
             event_loop.send(Input::DiskFull { is_full: false });
         }

@@ -6,13 +6,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::disk::RealConfigFiles;
-use crate::metrics::{Metrics, UnsavedMembers};
-use crate::replication::zab::{Membership, SavedMembers};
-use crate::server::node::integrity::kept_files::KeptFiles;
-use crate::wire::ids::Sid;
+use zkd_core::metrics::{Metrics, UnsavedMembers};
+use zkd_core::replication::zab::{Membership, SavedMembers};
+use zkd_core::wire::ids::Sid;
+use zkd_io::disk::RealConfigFiles;
 
-const LOG_TARGET: &str = "zkd::server::node::member_files";
+use crate::node::integrity::kept_files::KeptFiles;
 
 /// The files of a server with `reconfigEnabled`.
 #[derive(Debug)]
@@ -81,10 +80,9 @@ impl MemberFiles {
         }
         match unsaved {
             Some(UnsavedMembers { reason, .. }) => tracing::error!(
-                target: LOG_TARGET,
                 "cannot save the ensemble's membership: {reason}; make the file and its directory writable for this server"
             ),
-            None => tracing::info!(target: LOG_TARGET, "the ensemble's membership is saved now"),
+            None => tracing::info!("the ensemble's membership is saved now"),
         }
     }
 }
@@ -95,8 +93,9 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
+    use zkd_core::replication::zab::Ensemble;
+
     use super::*;
-    use crate::replication::zab::Ensemble;
 
     const STATIC: &str = "# mine\ndataDir=/d\nclientPort=2181\nserver.1=a:1:2\nserver.2=b:1:2";
     const TWO: &str = "server.1=a:1:2:participant\nserver.2=b:1:2:participant";

@@ -7,14 +7,12 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
 
-use crate::database::storage::disk::read_if_exists;
-use crate::database::storage::{Dir, Disk};
-use crate::disk::{Directory, open_unshared};
-use crate::replication::zab::EnsembleRecord;
-use crate::time::{Instant, Millis};
-use crate::wire::ids::{Epoch, Zxid};
-
-const LOG_TARGET: &str = "zkd::server::node::restart_files";
+use zkd_core::database::storage::disk::read_if_exists;
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::replication::zab::EnsembleRecord;
+use zkd_core::time::{Instant, Millis};
+use zkd_core::wire::ids::{Epoch, Zxid};
+use zkd_io::disk::{Directory, open_unshared};
 
 pub(crate) const COMMITTED_FILE: &str = "committedZxid";
 /// `committedZxid` is written at most this often. It is only a lower bound, so it may be a little old.
@@ -32,16 +30,12 @@ pub(crate) fn read_restart_files(disk: &dyn Disk, accepted: Epoch) -> io::Result
     let committed = match read_committed(disk)? {
         Some(zxid) if possible_epochs.contains(&zxid.epoch()) => zxid,
         _ => {
-            tracing::warn!(
-                target: LOG_TARGET,
-                "committedZxid in the version-2 directory of dataDir is damaged, and is ignored"
-            );
+            tracing::warn!("committedZxid in the version-2 directory of dataDir is damaged, and is ignored");
             Zxid::ZERO
         }
     };
     let record = EnsembleRecord::load(disk)?.inspect_err(|why| {
         tracing::warn!(
-            target: LOG_TARGET,
             why,
             "ensembleRecord in the version-2 directory of dataDir is damaged: in an ensemble this server does not vote \
              until a leader has sent it the database"
@@ -142,7 +136,6 @@ fn write_each(dir: &Directory, zxids: &Receiver<Zxid>) {
         let newest = zxids.try_iter().last().unwrap_or(first);
         if let Err(error) = write_in_place(&mut file, dir, newest) {
             tracing::warn!(
-                target: LOG_TARGET,
                 %error,
                 file = %dir.describe(COMMITTED_FILE),
                 "cannot record the last committed zxid; after a restart, this server may take longer to detect that other \
@@ -168,8 +161,9 @@ fn write_in_place(file: &mut Option<File>, dir: &Directory, committed: Zxid) -> 
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::database::storage::MemoryDisk;
+
     use super::*;
-    use crate::database::storage::MemoryDisk;
 
     #[test]
     fn the_committed_zxid_is_written_at_most_every_tenth_of_a_second_and_at_the_end() {
@@ -197,7 +191,7 @@ mod tests {
         assert_eq!(read_restart_files(&disk, 1).expect("reads"), (Zxid::ZERO, Some(EnsembleRecord::default())));
         disk.put(Dir::Snapshots, COMMITTED_FILE, "0x000000010000000a\n");
         let mut record = EnsembleRecord::default();
-        record.epochs.begin(crate::replication::zab::EpochStart { epoch: 1, after: Zxid::ZERO, mark: 3 });
+        record.epochs.begin(zkd_core::replication::zab::EpochStart { epoch: 1, after: Zxid::ZERO, mark: 3 });
         record.save(&disk).expect("writes");
         assert_eq!(read_restart_files(&disk, 1).expect("reads"), (Zxid::new(1, 10), Some(record)));
         for unwritten in ["", "\0\0\0"] {

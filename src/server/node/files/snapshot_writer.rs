@@ -1,30 +1,28 @@
 //! Writes snapshots of the database while the server keeps serving.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::thread;
 use std::time::Instant;
+use std::{io, thread};
+
+use zkd_core::config::Compression;
+use zkd_core::database::pipeline::SharedDatabase;
+use zkd_core::database::storage::Durable;
+use zkd_core::database::storage::disk::is_full;
+use zkd_core::database::storage::snapshot::{SnapshotWriter, Trailer};
+use zkd_core::database::storage::snapshot_files::SnapshotFile;
+use zkd_core::database::tree::WalkProgress;
+use zkd_core::events::Event;
+use zkd_core::metrics::{BasicSummary, Counter, Metrics};
+use zkd_core::replication::peer::{Input, SnapshotStart};
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::{BackgroundPace, BackgroundSpeed, PieceSize, RealDisk, is_out_of_space};
+use zkd_io::workers::FILE_WORK;
 
 use super::last_logged::LastLoggedFile;
 use super::space_wait::SpaceWait;
-use crate::database::pipeline::SharedDatabase;
-use crate::database::storage::Durable;
-use crate::database::storage::compression::Compression;
-use crate::database::storage::disk::is_full;
-use crate::database::storage::snapshot::{SnapshotWriter, Trailer};
-use crate::database::storage::snapshot_files::SnapshotFile;
-use crate::database::tree::WalkProgress;
-use crate::disk::{BackgroundPace, BackgroundSpeed, PieceSize, RealDisk, is_out_of_space};
-use crate::events::Event;
-use crate::metrics::{BasicSummary, Counter, Metrics};
-use crate::replication::peer::{Input, SnapshotStart};
-use crate::server::node::clock::millis;
-use crate::server::node::event_loop::EventLoopHandle;
-use crate::wire::ids::Zxid;
-use crate::workers::FILE_WORK;
-
-const LOG_TARGET: &str = "zkd::server::node::snapshot_writer";
+use crate::node::clock::millis;
+use crate::node::event_loop::EventLoopHandle;
 
 /// How many bytes of the tree are encoded under one shared lock. Txns are not applied meanwhile.
 const STEP_BYTES: usize = 16 * 1024;
@@ -60,7 +58,6 @@ impl SnapshotTask {
         };
         if let Err(error) = FILE_WORK.begin(work) {
             tracing::error!(
-                target: LOG_TARGET,
                 %error,
                 "cannot start a thread to write a snapshot; the server tries again later"
             );
@@ -128,7 +125,6 @@ impl SnapshotTask {
                     *self.metrics.files.snapshot_failure.lock() = Some(error.to_string());
                 }
                 tracing::error!(
-                    target: LOG_TARGET,
                     zxid = %start.zxid, %error,
                     "snapshot not written; the log has all txns, and the server tries again later"
                 );

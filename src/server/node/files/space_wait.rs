@@ -4,11 +4,10 @@ use std::fmt::Display;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::metrics::Metrics;
-use crate::replication::peer::Input;
-use crate::server::node::event_loop::EventLoopHandle;
+use zkd_core::metrics::Metrics;
+use zkd_core::replication::peer::Input;
 
-const LOG_TARGET: &str = "zkd::server::node::space_wait";
+use crate::node::event_loop::EventLoopHandle;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The size of a file is only an estimate, so the write is tried again after this time even if it does not seem to fit.
@@ -36,7 +35,6 @@ impl SpaceWait<'_> {
             _ => return written,
         };
         tracing::error!(
-            target: LOG_TARGET,
             %error,
             "the disk is full: this server has no role until it can write {}; make space in dataDir",
             self.what

@@ -7,13 +7,11 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::database::storage::Dir;
-use crate::database::storage::log_files::LogFile;
-use crate::database::storage::repair::RepairStep;
-use crate::database::storage::snapshot_files::SnapshotFile;
-use crate::disk::{Directory, DiskSpace, RealDisk, create_subdirectory, free_at_once, remove_gradually};
-
-const LOG_TARGET: &str = "zkd::server::node::damaged_files";
+use zkd_core::database::storage::Dir;
+use zkd_core::database::storage::log_files::LogFile;
+use zkd_core::database::storage::repair::RepairStep;
+use zkd_core::database::storage::snapshot_files::SnapshotFile;
+use zkd_io::disk::{Directory, DiskSpace, RealDisk, create_subdirectory, free_at_once, remove_gradually};
 
 const PREFIX: &str = "damaged.";
 /// The files of this many repairs are kept at most.
@@ -36,15 +34,10 @@ pub(crate) fn carry_out_repair(disk: &RealDisk, step: &RepairStep) -> io::Result
         }
     })?;
     if *step == RepairStep::SetAside {
-        tracing::info!(
-            target: LOG_TARGET,
-            directory = name,
-            "moved the old snapshots and logs to a subdirectory of version-2"
-        );
+        tracing::info!(directory = name, "moved the old snapshots and logs to a subdirectory of version-2");
         for dir in [disk.dir(Dir::Logs), disk.dir(Dir::Snapshots)] {
             if let Err(error) = limit_size(dir) {
                 tracing::warn!(
-                    target: LOG_TARGET,
                     %error, directory = %dir,
                     "cannot limit the size of the subdirectories damaged.*; remove them if space gets short"
                 );
@@ -94,7 +87,6 @@ fn keep_within(files: Vec<DamagedFile>, mut bytes_max: u64) -> io::Result<()> {
             Some(left) => bytes_max = left,
             None => {
                 tracing::info!(
-                    target: LOG_TARGET,
                     file = %repair.describe(&name), bytes,
                     "removing a file that was set aside, to save space"
                 );

@@ -4,20 +4,17 @@
 //! acknowledging writes that its next start cannot find. So a standalone server stops. A member goes on, and is reported: it can
 //! get those writes from a leader, but not if the same change on every host has stopped all members at once.
 
-use std::io;
 use std::sync::{Arc, Weak};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use tokio::sync::oneshot;
+use zkd_core::database::storage::log_files::LogFile;
+use zkd_core::database::storage::snapshot_files::SnapshotFile;
+use zkd_io::disk::{DataDirectory, DiskSpace, FileFacts, PathTarget, RealDisk};
 
-use crate::database::storage::log_files::LogFile;
-use crate::database::storage::snapshot_files::SnapshotFile;
-use crate::disk::{DataDirectory, DiskSpace, FileFacts, PathTarget, RealDisk};
-use crate::server::admin::{DiskFigures, ListedSnapshot, Listing, Measurement, Spaces};
-use crate::server::node::config::settings::ServerSettings;
-
-const LOG_TARGET: &str = "zkd::server::node::disk_watch";
+use crate::admin::{DiskFigures, ListedSnapshot, Listing, Measurement, Spaces};
+use crate::node::config::settings::ServerSettings;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How often the directories are listed although no report asks for it.
@@ -110,7 +107,7 @@ impl DiskWatcher {
             return self.note_displaced(format!("{} {found}", dir.path));
         }
         if is_known && self.displaced.take().is_some() {
-            tracing::info!(target: LOG_TARGET, "the data directories are in their places again");
+            tracing::info!("the data directories are in their places again");
         }
     }
 
@@ -118,7 +115,6 @@ impl DiskWatcher {
         let now = Instant::now();
         if self.displaced.is_none() {
             tracing::warn!(
-                target: LOG_TARGET,
                 reason,
                 "a data directory was moved, unmounted or mounted over; this server goes on writing to its own files, which \
                  its next start would not find. A standalone server stops unless that is undone within 5 s"

@@ -3,33 +3,30 @@
 //! A cron job that keeps the three newest logs is enough for Apache, which begins a log only with a snapshot. zkd also begins logs
 //! in between. While the server runs it has everything in memory, so it can write again what is lost.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
+use zkd_core::database::storage::epochs::EpochFile;
+use zkd_core::database::storage::suspect_tree;
+use zkd_core::metrics::Metrics;
+use zkd_core::replication::peer::QuorumPeer;
+use zkd_core::replication::zab::EnsembleRecord;
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::RealDisk;
 
 use super::kept_files::KeptFiles;
 use super::needed_files::{MissingFile, NeededFiles};
 use super::restore_watch::RestoreWatch;
-use crate::database::storage::epochs::EpochFile;
-use crate::database::storage::suspect_tree;
-use crate::disk::RealDisk;
-use crate::metrics::Metrics;
-use crate::replication::peer::QuorumPeer;
-use crate::replication::zab::EnsembleRecord;
-use crate::server::node::config::settings::ServerSettings;
-use crate::server::node::event_loop::EventLoopHandle;
-use crate::server::node::files::member_files::MemberFiles;
-use crate::server::node::recovery::server_data::ServerData;
-use crate::wire::ids::Zxid;
-
-const LOG_TARGET: &str = "zkd::server::node::file_watch";
+use crate::node::config::settings::ServerSettings;
+use crate::node::event_loop::EventLoopHandle;
+use crate::node::files::member_files::MemberFiles;
+use crate::node::recovery::server_data::ServerData;
 
 /// How often the files are checked.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -87,7 +84,7 @@ impl FileWatch {
         let (sender, mut progress) = unbounded_channel();
         let _ended = self.requests.send(sender);
         if timeout(CHECK_MAX, progress.recv()).await == Ok(Some(())) {
-            tracing::info!(target: LOG_TARGET, "waiting for a snapshot before the stop, because a file is missing");
+            tracing::info!("waiting for a snapshot before the stop, because a file is missing");
             let _disk_hangs = timeout(SNAPSHOTS_TIME_MAX, progress.recv()).await;
         }
     }
@@ -136,7 +133,7 @@ impl FileWatcher {
             members.lock().retry();
         }
         if let Err(error) = self.disk.restore_directories() {
-            tracing::debug!(target: LOG_TARGET, %error, "cannot create a data directory again");
+            tracing::debug!(%error, "cannot create a data directory again");
         }
         // A new snapshot also begins a new log, and the server would stop if it could not.
         for dir in [self.disk.snapshot_dir(), self.disk.log_dir()] {
@@ -146,14 +143,14 @@ impl FileWatcher {
             }
         }
         if let Err(error) = self.restore_watch.check(&self.disk, &self.needed) {
-            tracing::debug!(target: LOG_TARGET, %error, "cannot check for restored files, or give way to them");
+            tracing::debug!(%error, "cannot check for restored files, or give way to them");
         }
         // The files are now those of another database, and the server stops.
         if self.disk.log_dir().check_newest_log().is_err() {
             return false;
         }
         if let Err(error) = self.follow_suspect_tree() {
-            tracing::debug!(target: LOG_TARGET, %error, "cannot update the files about a suspect tree");
+            tracing::debug!(%error, "cannot update the files about a suspect tree");
         }
         let unrestored = self.restore_kept_files();
         let Ok(missing) = self.needed.find_missing(&*self.disk) else { return false };
@@ -181,7 +178,7 @@ impl FileWatcher {
         }
         if is_suspect {
             self.event_loop.inspect(QuorumPeer::accept_tree);
-            tracing::info!(target: LOG_TARGET, "an operator has accepted the tree that had failed its digests");
+            tracing::info!("an operator has accepted the tree that had failed its digests");
         }
         Ok(())
     }
@@ -225,7 +222,7 @@ impl FileWatcher {
         let before = std::mem::replace(&mut *self.metrics.files.missing.lock(), missing.map(str::to_owned));
         match (before, missing) {
             (None, Some(name)) => self.warn(name),
-            (Some(_), None) => tracing::info!(target: LOG_TARGET, "the files are complete again"),
+            (Some(_), None) => tracing::info!("the files are complete again"),
             _ => {}
         }
     }
@@ -233,7 +230,6 @@ impl FileWatcher {
     fn warn(&self, file: &str) {
         self.metrics.files.vanished.fetch_add(1, Relaxed);
         tracing::warn!(
-            target: LOG_TARGET,
             file,
             "another program has removed or overwritten a file that the next start would need; this server writes it anew \
              from memory if dataDir and dataLogDir exist, but a crash before that would lose data. Use autopurge or \

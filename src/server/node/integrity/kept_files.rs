@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use parking_lot::Mutex;
-
-use crate::disk::{Directory, write_file};
+use zkd_io::disk::{Directory, write_file};
 
 /// The files by their paths. The lock is held while one is written.
 #[derive(Debug, Default)]

@@ -4,14 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read};
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
-
-use crate::database::storage::log_files::{LogFile, files_from, list_logs};
-use crate::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
-use crate::database::storage::{Dir, Disk};
-use crate::wire::ids::Zxid;
+use zkd_core::database::storage::log_files::{LogFile, files_from, list_logs};
+use zkd_core::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::wire::ids::Zxid;
 
 /// Logs by their first zxid. One that may be open has its [`Disk::identity`]: if a copy replaces it, later txns are not in the copy.
 type Logs = BTreeMap<Zxid, Option<u64>>;
@@ -174,8 +174,9 @@ fn passes(check: io::Result<bool>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::database::storage::MemoryDisk;
+
     use super::*;
-    use crate::database::storage::MemoryDisk;
 
     struct Files(MemoryDisk, NeededFiles);
 

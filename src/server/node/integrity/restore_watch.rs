@@ -6,12 +6,13 @@
 use std::io;
 use std::time::{Duration, Instant};
 
+use zkd_core::config::Compression;
+use zkd_core::database::storage::flushed_zxid::FLUSHED_FILE;
+use zkd_core::database::storage::last_logged::LAST_LOGGED_FILE;
+use zkd_io::disk::{FileStamp, RealDisk, Writer};
+
 use super::needed_files::NeededFiles;
-use crate::database::storage::compression::Compression;
-use crate::database::storage::flushed_zxid::FLUSHED_FILE;
-use crate::database::storage::last_logged::LAST_LOGGED_FILE;
-use crate::disk::{FileStamp, RealDisk, Writer};
-use crate::server::node::files::restart_files::COMMITTED_FILE;
+use crate::node::files::restart_files::COMMITTED_FILE;
 
 /// How long after the deletion a snapshot that appears still belongs to it.
 const COPY_MAX: Duration = Duration::from_secs(3600);

@@ -7,19 +7,18 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
-use crate::database::storage::Dir;
-use crate::database::storage::log_files::{files_from, list_logs};
-use crate::database::storage::scrub::{find_damage, has_epochs};
-use crate::database::storage::snapshot_files::list_snapshots;
-use crate::disk::{BackgroundSpeed, RealDisk, ReportingDisk};
-use crate::free_pages;
-use crate::replication::peer::{ExpectedFiles, Input, MemberFiles, QuorumPeer};
-use crate::replication::zab::EnsembleRecord;
-use crate::server::node::config::settings::ServerSettings;
-use crate::server::node::event_loop::EventLoopHandle;
-use crate::server::node::files::snapshot_writer::SnapshotTask;
+use zkd_core::database::storage::Dir;
+use zkd_core::database::storage::log_files::{files_from, list_logs};
+use zkd_core::database::storage::scrub::{find_damage, has_epochs};
+use zkd_core::database::storage::snapshot_files::list_snapshots;
+use zkd_core::replication::peer::{ExpectedFiles, Input, MemberFiles, QuorumPeer};
+use zkd_core::replication::zab::EnsembleRecord;
+use zkd_io::disk::{BackgroundSpeed, RealDisk, ReportingDisk};
+use zkd_io::memory::free_pages;
 
-const LOG_TARGET: &str = "zkd::server::node::scrubber";
+use crate::node::config::settings::ServerSettings;
+use crate::node::event_loop::EventLoopHandle;
+use crate::node::files::snapshot_writer::SnapshotTask;
 
 /// How fast a scrub reads.
 const BYTES_PER_SECOND: f64 = 8.0 * 1024.0 * 1024.0;
@@ -64,7 +63,6 @@ impl Scrubber {
         while triggered.recv_timeout(interval) != Err(RecvTimeoutError::Disconnected) {
             if let Err(error) = self.scrub() {
                 tracing::warn!(
-                    target: LOG_TARGET,
                     %error,
                     "cannot check the snapshot and the log for damage; trying again after scrubInterval"
                 );
@@ -79,7 +77,6 @@ impl Scrubber {
         if let Some(reason) = &damage {
             metrics.damage_found.fetch_add(1, Relaxed);
             tracing::error!(
-                target: LOG_TARGET,
                 reason,
                 "a file that the next start would need is damaged; writing a new snapshot in its place. Check the disk"
             );
@@ -94,7 +91,6 @@ impl Scrubber {
         }
         if let Some(reason) = &damage {
             tracing::error!(
-                target: LOG_TARGET,
                 reason,
                 "the files are still damaged after a new snapshot; trying again after scrubInterval. Check the disk and its \
                  free space before this server is restarted"
@@ -166,7 +162,6 @@ impl Scrubber {
         if is_damaged {
             self.snapshots.metrics.repair.damage_found.fetch_add(1, Relaxed);
             tracing::error!(
-                target: LOG_TARGET,
                 "an epoch file, ensembleRecord or lastLoggedZxid is damaged; writing it again. Check the disk"
             );
         }
@@ -193,7 +188,7 @@ fn drop_cached_pages(disk: &RealDisk) -> io::Result<()> {
     let Some(snapshot) = snapshots.first() else { return Ok(()) };
     let logs = files_from(&logs, snapshot.zxid).iter().map(|log| disk.log_dir().open_file(&log.name));
     for file in logs.chain([disk.snapshot_dir().open_file(&snapshot.name)]).flatten() {
-        crate::platform::drop_from_cache(&file);
+        zkd_io::platform::drop_from_cache(&file);
     }
     Ok(())
 }

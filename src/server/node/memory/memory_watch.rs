@@ -1,24 +1,22 @@
 //! The thread that measures how much of its memory the server uses, and warns before a limit is reached. It also returns free memory,
 //! and looks for full quotas and for the metrics of deleted namespaces.
 
-use std::io;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
-use super::allocator::return_free_memory;
+use zkd_core::config::DataLimit;
+use zkd_core::database::pipeline::{Database, SEQUENCE_WARNING};
+use zkd_core::database::tree::SubtreeSizes;
+use zkd_core::database::watch::WatchTable;
+use zkd_core::events::Event;
+use zkd_core::metrics::{MemoryUsage, Warning};
+use zkd_core::replication::peer::Mode;
+use zkd_io::memory::allocator::return_free_memory;
+
 use super::quota_watch::QuotaWatch;
-use crate::config::DataLimit;
-use crate::database::pipeline::{Database, SEQUENCE_WARNING};
-use crate::database::tree::SubtreeSizes;
-use crate::database::watch::WatchTable;
-use crate::events::Event;
-use crate::metrics::{MemoryUsage, Warning};
-use crate::replication::peer::Mode;
-use crate::server::admin::ServerView;
-use crate::server::node::config::settings::ServerSettings;
-use crate::server::node::event_loop::EventLoopHandle;
-
-const LOG_TARGET: &str = "zkd::server::node::memory_watch";
+use crate::admin::ServerView;
+use crate::node::config::settings::ServerSettings;
+use crate::node::event_loop::EventLoopHandle;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// After this many intervals the limits may log again.
@@ -47,14 +45,9 @@ pub(crate) fn watch_memory(
         bytes => Some(bytes),
     };
     let client_threads = budget.threads.count;
-    tracing::info!(
-        target: LOG_TARGET,
-        bytes = budget.total, set_by = settings.memory_source, data_max, client_threads,
-        "memory limit"
-    );
+    tracing::info!(bytes = budget.total, set_by = settings.memory_source, data_max, client_threads, "memory limit");
     if !budget.threads_fit {
         tracing::warn!(
-            target: LOG_TARGET,
             client_threads,
             bytes = budget.threads.bytes,
             "the threads of nio.numSelectorThreads can make this server exceed its memory; remove the setting, or add memory"
@@ -180,7 +173,6 @@ impl MemoryWatch {
         if !self.has_warned_of_watches {
             self.has_warned_of_watches = true;
             tracing::warn!(
-                target: LOG_TARGET,
                 percent, bytes = usage.watches, max = usage.watches_max, %client, %session, paths,
                 "the watches are approaching their share of memoryMaxBytes, where clients that leak them get no more; this \
                  client is the likeliest cause"

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::AppMode;
-use crate::replication::peer::Mode;
-use crate::server::admin::ServerView;
-use crate::time::{Instant, Millis};
+use zkd_core::config::AppMode;
+use zkd_core::replication::peer::Mode;
+use zkd_core::time::{Instant, Millis};
+
+use crate::admin::ServerView;
 
 /// A quota that has refused a write counts as full for this long, unless its limits change. A large write can fail long before
 /// the limit is reached.

@@ -5,23 +5,21 @@ use std::sync::atomic::AtomicI32;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use crate::config::HostPort;
-use crate::config::Reloadable;
-use crate::net::{
+use zkd_core::config::{HostPort, Reloadable};
+use zkd_core::replication::peer::Output;
+use zkd_core::replication::zab::Membership;
+use zkd_core::wire::ids::Sid;
+use zkd_io::net::{
     ClientPort, ElectionPort, ElectionPortConfig, EnsembleAddresses, PeerInputSink, QuorumPort, QuorumPortConfig,
 };
-use crate::replication::peer::Output;
-use crate::replication::zab::Membership;
-use crate::server::admin::ServerView;
-use crate::server::node::config::settings::ServerSettings;
-use crate::server::node::config::tls_keys::TlsKeys;
-use crate::server::node::event_loop::EventLoopHandle;
-use crate::server::node::event_loop::threads::Threads;
-use crate::server::node::recovery::server_data::ServerData;
-use crate::server::node::server_error::ServerError;
-use crate::wire::ids::Sid;
 
-const LOG_TARGET: &str = "zkd::server::node::ensemble_ports";
+use crate::admin::ServerView;
+use crate::node::config::settings::ServerSettings;
+use crate::node::config::tls_keys::TlsKeys;
+use crate::node::event_loop::EventLoopHandle;
+use crate::node::event_loop::threads::Threads;
+use crate::node::recovery::server_data::ServerData;
+use crate::node::server_error::ServerError;
 
 /// How long a stopping server may take to send learners its last packets.
 const LAST_PACKETS_MAX: Duration = Duration::from_millis(200);
@@ -160,14 +158,12 @@ impl OwnClientPort {
         if !self.secure_can_move {
             if open.is_none_or(|open| open.port != address.port) {
                 tracing::warn!(
-                    target: LOG_TARGET,
                     address = listen_address,
                     "the TLS port of this server's entry stays closed; restart the server with a key store and without secureClientPort"
                 );
             }
         } else if open.is_some_and(|open| open.listen() != listen_address) {
             tracing::info!(
-                target: LOG_TARGET,
                 address = listen_address,
                 "a reconfiguration moves the TLS port; existing connections stay open"
             );
@@ -181,7 +177,6 @@ impl OwnClientPort {
         let listen_address = address.listen();
         if self.address.as_ref() != Some(&listen_address) {
             tracing::info!(
-                target: LOG_TARGET,
                 address = listen_address,
                 "a reconfiguration moves the client port; existing connections stay open"
             );

@@ -6,16 +6,15 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::client::admin::AdminUrl;
-use crate::config::{HostPort, PrometheusConfig};
-use crate::security::TlsMode;
-use crate::server::admin::{AdminServer, HttpError, MetricsServer, ServerView};
-use crate::server::node::backup::backups::ServerBackups;
-use crate::server::node::config::settings::ServerSettings;
-use crate::server::node::config::tls_keys::TlsKeys;
-use crate::server::node::server_error::ServerError;
+use zkd_client::admin_api::http_client::AdminUrl;
+use zkd_core::config::{HostPort, PrometheusConfig};
+use zkd_io::security::tls::TlsMode;
 
-const LOG_TARGET: &str = "zkd::server::node::http_ports";
+use crate::admin::{AdminServer, HttpError, MetricsServer, ServerView};
+use crate::node::backup::backups::ServerBackups;
+use crate::node::config::settings::ServerSettings;
+use crate::node::config::tls_keys::TlsKeys;
+use crate::node::server_error::ServerError;
 
 pub(crate) struct HttpPorts {
     admin: Option<AdminServer>,
@@ -31,7 +30,6 @@ impl HttpPorts {
             Ok(admin) => admin,
             Err(error) if settings.ensemble.is_some() => {
                 tracing::warn!(
-                    target: LOG_TARGET,
                     "no admin server: {error}; the server continues without it; set admin.serverPort to a free port"
                 );
                 None

@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::database::storage::recovery::RecoveryError;
-use crate::database::storage::txn_log::{LogError, LogFault};
-use crate::server::node::config::settings::ServerSettings;
+use zkd_core::database::storage::recovery::RecoveryError;
+use zkd_core::database::storage::txn_log::{LogError, LogFault};
+
+use crate::node::config::settings::ServerSettings;
 
 /// Returns the advice that completes the message of `error`. A member of an ensemble can copy all data from the others; a
 /// standalone server has only its own files and their backups.
@@ -107,9 +108,10 @@ impl Advisor {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::config::Config;
+    use zkd_core::wire::ids::{Sid, Zxid};
+
     use super::*;
-    use crate::config::Config;
-    use crate::wire::ids::{Sid, Zxid};
 
     fn settings(lines: &[(&str, &str)]) -> ServerSettings {
         let lines: Vec<_> = lines.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();

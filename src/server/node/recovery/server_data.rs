@@ -5,36 +5,33 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use parking_lot::RwLock;
+use zkd_core::database::pipeline::{Database, SharedDatabase};
+use zkd_core::database::storage::epochs::{Epochs, is_epoch_of_restore, open_epochs, standalone_epochs};
+use zkd_core::database::storage::flushed_zxid::create_flushed;
+use zkd_core::database::storage::misnamed_files::{describe, misnamed_files};
+use zkd_core::database::storage::recovery::{DatabaseOrigin, Recovered, remove_initialize_marker};
+use zkd_core::database::storage::repair::{Damage, RepairCause, RepairHistory};
+use zkd_core::database::storage::{Dir, suspect_tree};
+use zkd_core::database::tree::TreeOptions;
+use zkd_core::events::Event;
+use zkd_core::metrics::{BasicSummary, Metrics};
+use zkd_core::replication::peer::{DatabaseLoader, RecoveredState, RepairState, can_be_repaired};
+use zkd_core::replication::zab::{EnsembleRecord, LoggedTxn};
+use zkd_core::time::Now;
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::{RealDisk, load_database_timed};
 
 use super::recovery_advice::recovery_advice;
-use crate::database::pipeline::{Database, SharedDatabase};
-use crate::database::storage::Dir;
-use crate::database::storage::epochs::{Epochs, is_epoch_of_restore, open_epochs, standalone_epochs};
-use crate::database::storage::flushed_zxid::create_flushed;
-use crate::database::storage::misnamed_files::{describe, misnamed_files};
-use crate::database::storage::recovery::{DatabaseOrigin, Recovered, remove_initialize_marker};
-use crate::database::storage::repair::{Damage, RepairCause, RepairHistory};
-use crate::database::storage::suspect_tree;
-use crate::database::tree::TreeOptions;
-use crate::disk::{RealDisk, load_database_timed};
-use crate::events::Event;
-use crate::metrics::{BasicSummary, Metrics};
-use crate::replication::peer::{DatabaseLoader, RecoveredState, RepairState, can_be_repaired};
-use crate::replication::zab::{EnsembleRecord, LoggedTxn};
-use crate::server::admin::user_name;
-use crate::server::node::backup::log_index::LogIndex;
-use crate::server::node::clock::millis;
-use crate::server::node::config::settings::{ServerSettings, absolute};
-use crate::server::node::files::last_logged::LastLoggedFile;
-use crate::server::node::files::restart_files::{CommittedZxidFile, read_restart_files};
-use crate::server::node::files::snapshot_writer::SnapshotTask;
-use crate::server::node::integrity::kept_files::KeptFiles;
-use crate::server::node::integrity::needed_files::NeededFiles;
-use crate::server::node::server_error::ServerError;
-use crate::time::Now;
-use crate::wire::ids::Zxid;
-
-const LOG_TARGET: &str = "zkd::server::node::server_data";
+use crate::admin::user_name;
+use crate::node::backup::log_index::LogIndex;
+use crate::node::clock::millis;
+use crate::node::config::settings::{ServerSettings, absolute};
+use crate::node::files::last_logged::LastLoggedFile;
+use crate::node::files::restart_files::{CommittedZxidFile, read_restart_files};
+use crate::node::files::snapshot_writer::SnapshotTask;
+use crate::node::integrity::kept_files::KeptFiles;
+use crate::node::integrity::needed_files::NeededFiles;
+use crate::node::server_error::ServerError;
 
 /// How many files with a wrong name are logged at most.
 const MISNAMED_FILES_MAX: usize = 10;
@@ -66,7 +63,6 @@ impl ServerData {
         disk.remove_unfinished_files()?;
         if !disk.is_locked() {
             tracing::warn!(
-                target: LOG_TARGET,
                 "the file system of dataDir or dataLogDir has no locks; make sure that no second server uses these directories"
             );
         }
@@ -146,7 +142,6 @@ fn check_tree(disk: &RealDisk, fails_digests: bool) -> Result<bool, ServerError>
     let is_suspect = suspect_tree::check_at_start(disk, fails_digests).map_err(ServerError::Snapshot)?;
     if is_suspect {
         tracing::error!(
-            target: LOG_TARGET,
             "this tree has failed its digests at a start, so data may be wrong or missing. Unless a quorum of other members \
              has a sound one, restore a backup, or accept the tree with: touch {}",
             disk.snapshot_dir().describe(suspect_tree::ACCEPT_FILE)
@@ -178,7 +173,6 @@ fn may_repair(settings: &ServerSettings, repairs: &RepairHistory, now: Now) -> b
     }
     if !repairs.allows(RepairCause::Files, now.wall) {
         tracing::warn!(
-            target: LOG_TARGET,
             in_last_day = repairs.in_last_day(now.wall),
             "this server has repaired itself too often, and does not do so again for now; check its disk. To lift the limit, \
              remove the file repairHistory from the version-2 directory of dataDir"
@@ -196,7 +190,6 @@ fn warn_of_member_data(epochs: Epochs, last: Zxid, record: Option<&EnsembleRecor
     });
     if epochs.current > 0 && !is_epoch_of_restore(epochs.current) && !has_diverged {
         tracing::warn!(
-            target: LOG_TARGET,
             epoch = epochs.current,
             "this standalone server has the data of a member of an ensemble. If both it and that ensemble accept \
              writes, their histories diverge. If it should be a member, stop it and add the server.N entries"
@@ -208,7 +201,7 @@ fn warn_of_member_data(epochs: Epochs, last: Zxid, record: Option<&EnsembleRecor
 fn warn_of_misnamed_files(disk: &RealDisk) {
     // A directory that cannot be listed is an error of the recovery, which comes next.
     for file in misnamed_files(disk).unwrap_or_default().iter().take(MISNAMED_FILES_MAX) {
-        tracing::warn!(target: LOG_TARGET, "{}", describe(file, disk, MISNAMED_BYTES_MAX));
+        tracing::warn!("{}", describe(file, disk, MISNAMED_BYTES_MAX));
     }
 }
 
@@ -236,11 +229,7 @@ fn load(
     let (recovered, damage, snapshot_took) = load_database_timed(disk, &settings.recovery, may_repair, &mut loader)
         .map_err(|error| ServerError::Recovery { advice: recovery_advice(&error, settings), error })?;
     for note in &recovered.notes {
-        if note.is_warning() {
-            tracing::warn!(target: LOG_TARGET, "{note}")
-        } else {
-            tracing::info!(target: LOG_TARGET, "{note}")
-        }
+        if note.is_warning() { tracing::warn!("{note}") } else { tracing::info!("{note}") }
     }
     let damaged = recovered.notes.iter().filter(|note| note.is_damage()).count() + usize::from(damage.is_some());
     metrics.repair.damage_found.fetch_add(damaged as u64, Relaxed);

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use zkd_core::config::key_of_variable;
+use zkd_core::wire::ids::Sid;
+
 use super::image::{Image, Tag};
 use super::variables::{ContainerConfig, Variables};
 use crate::apache::script::setting;
-use crate::config::key_of_variable;
-use crate::wire::ids::Sid;
 
 /// Variables that no other image has.
 const OWN: [&str; 18] = [
@@ -339,9 +340,10 @@ fn section(name: &str, options: &[(String, String)]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::config::{AcceptedLogins, ClientConfig, Config, OwnLogin};
+
     use super::*;
     use crate::apache::container::environment::container_config;
-    use crate::config::{AcceptedLogins, ClientConfig, Config, OwnLogin};
 
     const OPEN: (&str, &str) = ("ALLOW_ANONYMOUS_LOGIN", "yes");
 

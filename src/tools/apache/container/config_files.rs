@@ -7,6 +7,8 @@ use std::os::unix::fs::{OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
+use zkd_core::config::has_secret;
+use zkd_io::disk::read_text;
 
 use super::directories::Directories;
 use super::environment::Environment;
@@ -16,8 +18,6 @@ use super::mounts::{Mounts, Storage};
 use super::variables::ContainerConfig;
 use super::{confluent, logins, user, warn};
 use crate::apache::script::setting;
-use crate::config::has_secret;
-use crate::server::config_files::read;
 
 pub(super) const JAAS_KEY: &str = "java.security.auth.login.config";
 const JAAS_FILE: &str = "zoo_jaas.conf";
@@ -40,7 +40,7 @@ pub(super) fn write(
 ) -> anyhow::Result<ConfigFiles> {
     let config = config_file(environment);
     let generated = text_of(environment, &config, directories, settings);
-    let existing = if config.is_file() { Some(read(&config)?) } else { None };
+    let existing = if config.is_file() { Some(read_text(&config)?) } else { None };
     let mut default_jaas = None;
     match existing {
         // Confluent's image writes the file at every start.
@@ -89,7 +89,7 @@ pub(super) fn use_named(
 ) -> anyhow::Result<ConfigFiles> {
     let is_bare = named.components().count() == 1;
     let config = if is_bare { usual.dir.join(named) } else { named.to_owned() };
-    let text = read(&config)?;
+    let text = read_text(&config)?;
     check_existing(environment, &config, &text, directories, settings)?;
     let default_jaas = complete_existing(environment, &usual.config, &text, settings)?;
     Ok(ConfigFiles { config, default_jaas, ..usual })
@@ -160,7 +160,7 @@ fn check_unused_files(environment: &Environment, config: &Path, text: &str) -> a
         }
         let reason = format!("the server reads {}; {}", config.display(), image.advice());
         // What this user cannot read is not meant for the server.
-        let unused = read(Path::new(file)).unwrap_or_default();
+        let unused = read_text(Path::new(file)).unwrap_or_default();
         if let Some(key) = logins::dropped_demand(&unused, text) {
             bail!(
                 "{file} demands a login with {key}, but it would have no effect, so the server is not started; {reason}"
@@ -248,7 +248,7 @@ fn complete_existing(
     if !jaas_file.exists()
         && let Err(error) = write_private(environment, &jaas_file, logins)
     {
-        crate::terminal::report_error(&error);
+        zkd_io::terminal::report_error(&error);
     }
     Ok(Some(jaas_file))
 }

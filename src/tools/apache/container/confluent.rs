@@ -4,9 +4,10 @@
 use std::fs;
 use std::io::ErrorKind;
 
+use zkd_core::config::key_of_variable;
+
 use super::logins;
 use super::variables::{ContainerConfig, Variables, is_link};
-use crate::config::key_of_variable;
 
 const PREFIX: &str = "ZOOKEEPER_";
 
@@ -148,7 +149,7 @@ pub(super) fn container_config(variables: &Variables) -> Result<ContainerConfig,
         lines.extend((1..).zip(items).map(|(number, item)| numbered(kind, number, item)));
     }
     match fs::read(TEMPLATE) {
-        Ok(template) => lines = lines_of_template(&crate::config::decode(&template), &lines)?,
+        Ok(template) => lines = lines_of_template(&zkd_core::config::decode(&template), &lines)?,
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) => return Err(format!("read {TEMPLATE}: {error}")),
     }

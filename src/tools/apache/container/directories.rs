@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use zkd_io::disk::VERSION_DIR;
+
 use super::environment::Environment;
 use super::image::{Image, Tag};
 use super::mounts::{Mounts, Storage};
-use crate::disk::VERSION_DIR;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Directories {

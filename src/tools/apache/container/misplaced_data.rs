@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
+use zkd_io::disk::VERSION_DIR;
+use zkd_io::terminal::safe_text::Safe;
 
 use super::directories::{Directories, was_used};
 use super::environment::Environment;
 use super::image::{Image, Tag};
 use super::mounted_databases::{Search, database_files, file_names, has_data, search};
 use super::mounts::{Mounts, Storage, resolved};
-use crate::disk::VERSION_DIR;
-use crate::terminal::safe_text::Safe;
 
 /// With this file in `dataDir`, the operator says that the server may start without data, as in Apache ZooKeeper.
 const MARKER: &str = "initialize";

@@ -21,15 +21,16 @@ mod user;
 mod variables;
 
 use std::convert::Infallible;
-use std::env;
 use std::ffi::{OsStr, OsString};
-use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
+use std::{env, io};
 
 use anyhow::Context;
 use clap::Args;
+use zkd_core::config::Config;
+use zkd_io::terminal::report_error;
 
 pub(crate) use self::config_files::client_login;
 use self::directories::Directories;
@@ -38,21 +39,19 @@ use self::image::{Image, Tag};
 use self::mounts::Mounts;
 use super::script::DEFAULT_JAAS;
 use super::script_names;
-use crate::config::Config;
-use crate::terminal::report_error;
 
 #[derive(Debug, Args)]
-pub(crate) struct ContainerArgs {
+pub struct ContainerArgs {
     /// Command to run afterwards: zkServer.sh, zkCli.sh, zkd or any other program. Default: zkServer.sh start-foreground.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
-    pub(crate) command: Vec<OsString>,
+    pub command: Vec<OsString>,
 }
 
 /// The programs that start the server in other images. They are replaced by the default command, and pass their arguments on.
 const STARTERS: [&str; 3] = ["/run.sh", "/opt/bitnami/scripts/zookeeper/run.sh", "/etc/confluent/docker/run"];
 
 /// The entry point.
-pub(crate) fn run(command: &[OsString]) -> ExitCode {
+pub fn run(command: &[OsString]) -> ExitCode {
     let Err(error) = write_files_and_execute(command);
     report_error(&error);
     ExitCode::FAILURE
@@ -67,7 +66,7 @@ pub(crate) fn start_like_kafka(args: &[OsString]) -> ExitCode {
 
 /// Refuses to start a server in one of zkd's images if its ID or its directories contradict the container's variables or volumes.
 /// Elsewhere it does nothing.
-pub(crate) fn check_server(config: &Config) -> anyhow::Result<()> {
+pub fn check_server(config: &Config) -> anyhow::Result<()> {
     if env::var_os(Tag::VARIABLE).is_none() {
         return Ok(());
     }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::disk::VERSION_DIR;
+use zkd_io::disk::VERSION_DIR;
 
 /// A volume may be a whole file server, and the start must not wait for that. Those of ZooKeeper have a few dozen entries outside
 /// of `version-2`.

@@ -26,7 +26,7 @@ pub(super) struct Mounts(Vec<Mount>);
 impl Mounts {
     /// Without /proc, no mounts are known.
     pub(super) fn read() -> Self {
-        Self::parse(&crate::platform::read_kernel_file("/proc/self/mountinfo").unwrap_or_default())
+        Self::parse(&zkd_io::platform::read_kernel_file("/proc/self/mountinfo").unwrap_or_default())
     }
 
     /// Parses the format of /proc/self/mountinfo.

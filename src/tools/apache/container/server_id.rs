@@ -4,14 +4,14 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, bail};
+use zkd_core::config::Config;
+use zkd_core::wire::ids::Sid;
+use zkd_io::terminal::safe_text::Safe;
 
 use super::environment::Environment;
 use super::image::{Image, Tag};
 use super::variables::ContainerConfig;
 use super::{user, warn};
-use crate::config::Config;
-use crate::terminal::safe_text::Safe;
-use crate::wire::ids::Sid;
 
 /// Writes `myid` if it is missing. Confluent's image also replaces it at every start.
 pub(super) fn write(
@@ -35,7 +35,7 @@ pub(super) fn write(
         }
     }
     let own_host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    let of_host = || number_of_host(&crate::server::config_files::read(config).unwrap_or_default(), &own_host);
+    let of_host = || number_of_host(&zkd_io::disk::read_text(config).unwrap_or_default(), &own_host);
     let of_pod = || number_of_pod(settings.first_id?, &own_host);
     let id = named.map(str::to_owned).or_else(of_host).or_else(of_pod).unwrap_or_else(|| "1".to_owned());
     // A new volume is empty, and may be mounted above this directory.

@@ -1,22 +1,20 @@
 //! Chooses the user of a server whose container starts as root.
 
-use std::env;
 use std::ffi::OsString;
-use std::fs;
-use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
+use std::{env, fs, io};
 
 use anyhow::{Context, bail};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
+use zkd_io::disk::VERSION_DIR;
 
 use super::directories::Directories;
 use super::environment::Environment;
 use super::image::{Image, Tag};
-use crate::disk::VERSION_DIR;
 
 /// The bits of `CAP_SETGID` and `CAP_SETUID`.
 const SWITCH_USER: u64 = 1 << 6 | 1 << 7;
@@ -102,7 +100,7 @@ fn user_named(name: &str) -> Option<User> {
 }
 
 fn can_switch_user() -> bool {
-    let status = crate::platform::read_kernel_file("/proc/self/status").unwrap_or_default();
+    let status = zkd_io::platform::read_kernel_file("/proc/self/status").unwrap_or_default();
     let effective = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
     let effective = effective.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok());
     effective.is_none_or(|bits| bits & SWITCH_USER == SWITCH_USER)

@@ -4,12 +4,12 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write};
 
 use anyhow::{Context, bail};
+use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::txn::LogEntry;
+use zkd_io::terminal::print_error_line;
 
 use super::raw_log::{RawLog, checksum};
 use super::{ToolResult, file_name};
-use crate::terminal::print_error_line;
-use crate::wire::ids::Zxid;
-use crate::wire::txn::LogEntry;
 
 pub(super) fn run(path: &str, zxid: i64, out: &mut dyn Write) -> ToolResult {
     let chopped = chop(path, zxid, out);

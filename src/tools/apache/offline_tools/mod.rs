@@ -19,8 +19,8 @@ use std::io::{self, BufReader, IsTerminal, Read, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-use crate::terminal::print_error_line;
-use crate::terminal::safe_text::SafeWriter;
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::SafeWriter;
 
 /// Why a tool exits early.
 #[derive(Debug)]
@@ -70,7 +70,7 @@ fn run(usage: &str, tool: impl FnOnce(&mut dyn Write) -> ToolResult) -> ExitCode
         Err(ToolExit::Usage { code, .. }) => ExitCode::from(code),
         Err(ToolExit::Other(error)) if is_closed(&error) => ExitCode::SUCCESS,
         Err(ToolExit::Other(error)) => {
-            crate::terminal::report_error(&error);
+            zkd_io::terminal::report_error(&error);
             ExitCode::FAILURE
         }
     }

@@ -5,9 +5,9 @@ use std::fs::File;
 use std::io::{BufReader, ErrorKind, Read};
 
 use anyhow::{Context, bail};
+use zkd_core::database::storage::txn_log::{BODY_BYTES_MAX_DEFAULT, HEADER_LENGTH};
 
 use super::{next_byte, open};
-use crate::database::storage::txn_log::{BODY_BYTES_MAX_DEFAULT, HEADER_LENGTH};
 
 /// The first bytes of a log file.
 pub(super) struct FileHeader {

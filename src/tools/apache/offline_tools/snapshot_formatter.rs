@@ -9,12 +9,12 @@ use std::time::SystemTime;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use jiff::tz::TimeZone;
+use zkd_core::wire::ids::SessionId;
 
 use super::java_text::absolute;
 use super::snapshot_tree::{Node, SnapshotTree};
 use super::{INVALID, ToolResult, apache, file_name};
 use crate::apache::shell::print::date;
-use crate::wire::ids::SessionId;
 
 const USAGE: &str = "\
 USAGE: SnapshotFormatter [-d|-json] snapshot_file

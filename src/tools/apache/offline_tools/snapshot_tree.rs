@@ -4,15 +4,15 @@
 use std::collections::HashMap;
 
 use anyhow::Context;
+use zkd_core::config::Compression;
+use zkd_core::database::storage::snapshot::read_unchecked_snapshot;
+use zkd_core::database::storage::snapshot_body::SnapshotSink;
+use zkd_core::database::tree::{QUOTA_LIMITS, QUOTA_STATS, StoredStat, java_order_of_longs, java_order_of_names};
+use zkd_core::wire::ids::SessionId;
+use zkd_core::wire::path::QUOTA_ROOT;
+use zkd_core::wire::proto::AclBytes;
 
 use super::{file_name, open};
-use crate::database::storage::compression::Compression;
-use crate::database::storage::snapshot::read_unchecked_snapshot;
-use crate::database::storage::snapshot_body::SnapshotSink;
-use crate::database::tree::{QUOTA_LIMITS, QUOTA_STATS, StoredStat, java_order_of_longs, java_order_of_names};
-use crate::wire::ids::SessionId;
-use crate::wire::path::QUOTA_ROOT;
-use crate::wire::proto::AclBytes;
 
 /// A znode; its parent comes before it.
 #[derive(Debug)]

@@ -3,12 +3,12 @@
 use std::fmt::Write;
 
 use jiff::tz::TimeZone;
+use zkd_core::wire::jute::{JuteError, buffer, int, vector};
+use zkd_core::wire::proto::{Acl, AclBytes, OpCode};
+use zkd_core::wire::txn::{CreateKind, CreateTxn, SetAclTxn, SetDataTxn, Txn, TxnHeader};
 
 use super::java_text::{decode, short_date};
 use crate::apache::shell::print::jute_text;
-use crate::wire::jute::{JuteError, buffer, int, vector};
-use crate::wire::proto::{Acl, AclBytes, OpCode};
-use crate::wire::txn::{CreateKind, CreateTxn, SetAclTxn, SetDataTxn, Txn, TxnHeader};
 
 /// Formats a txn as one line. Data and paths are not escaped, so they may add line breaks.
 ///
@@ -109,10 +109,11 @@ fn entry_text(entry: &Acl<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::wire::ids::{SessionId, Zxid};
+    use zkd_core::wire::proto::{ErrorCode, OPEN_ACL, Perms};
+    use zkd_core::wire::txn::LogEntry;
+
     use super::*;
-    use crate::wire::ids::{SessionId, Zxid};
-    use crate::wire::proto::{ErrorCode, OPEN_ACL, Perms};
-    use crate::wire::txn::LogEntry;
 
     /// The text after the name of the operation.
     fn shown(op: OpCode, txn: Txn<'_>) -> String {

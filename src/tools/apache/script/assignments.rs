@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
 
-use crate::jvm_options::Variables;
+use zkd_io::java::jvm_options::Variables;
 
 /// Adds the assignments in `text` to `variables`. Stops before the first line that needs a shell, and returns its number as an
 /// error. A value can also refer to the variables of the `environment`.

@@ -6,17 +6,17 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Context;
-
-use super::{ScriptEnv, print_error_line, print_text};
-use crate::database::storage::Dir;
-use crate::database::storage::retention::{Purge, SNAPSHOTS_MIN};
-use crate::disk::{
+use zkd_core::database::storage::Dir;
+use zkd_core::database::storage::retention::{Purge, SNAPSHOTS_MIN};
+use zkd_core::operations::purge::old_files;
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::{
     Directories, Directory, DiskUsage, FreeingPace, ReadOnlyDisk, VERSION_DIR, Volume, free_padding, remove_gradually,
     wait_until_freed,
 };
-use crate::operations::purge::old_files;
-use crate::server::node::read_committed_zxid;
-use crate::wire::ids::Zxid;
+use zkd_server::node::read_committed_zxid;
+
+use super::{ScriptEnv, print_error_line, print_text};
 
 /// A volume with this many free bytes does not count as full, however large it is.
 const ENOUGH_BYTES: u64 = 64 << 20;

@@ -2,17 +2,15 @@
 //! the variables that they set. So a shell runs them here, too.
 
 use std::collections::BTreeMap;
-use std::env;
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::{env, fs, io};
 
 use rustix::fs::{Mode, RawMode};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use zkd_io::platform::PRINT_ENVIRONMENT;
 
 use super::assignments;
-use crate::platform::PRINT_ENVIRONMENT;
 
 /// What the shell files can see of the script that sources them.
 pub(super) struct ScriptContext<'a> {

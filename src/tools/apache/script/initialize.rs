@@ -5,8 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use zkd_io::disk::{Directories, OpenError, RealDisk};
+
 use super::{ScriptEnv, print_error_line, print_text, setting};
-use crate::disk::{Directories, OpenError, RealDisk};
 
 #[derive(Default)]
 struct InitializeOptions {
@@ -80,7 +81,7 @@ fn initialize(config: &str, options: &InitializeOptions) -> Result<(), Initializ
         return Err(InitializeError::Message(format!("Unable to find config file at {config}")));
     }
     let text = fs::read(config).map_err(|error| at(Path::new(config), error))?;
-    let text = crate::config::decode(&text);
+    let text = zkd_core::config::decode(&text);
     let Some(data_dir) = setting(&text, "dataDir") else {
         return Err(InitializeError::Message(format!("Unable to determine dataDir from {config}")));
     };

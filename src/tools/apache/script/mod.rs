@@ -5,19 +5,20 @@ pub(crate) mod cleanup;
 mod environment;
 pub(crate) mod initialize;
 mod pid_file;
-pub(crate) mod server;
+pub mod server;
 mod status;
 
 use std::collections::BTreeMap;
 use std::env;
 use std::path::{Path, PathBuf};
 
+use zkd_core::config::AppliedOptions;
+use zkd_io::java::jvm_options::{JvmOptions, Locate, Variables};
+use zkd_io::terminal::{print_error_line, print_text};
+
 pub(crate) use self::environment::FILES;
 use self::environment::ScriptContext;
-use crate::config::AppliedOptions;
-use crate::jvm_options::{JvmOptions, Locate, Variables};
-use crate::terminal::{print_error_line, print_text};
-use crate::tools::client_args::{FLAGS, client_properties};
+use crate::client_args::{FLAGS, client_properties};
 
 /// The variable in which `zkd container` names the JAAS configuration that applies unless another is named.
 pub(crate) const DEFAULT_JAAS: &str = "ZKD_DEFAULT_JAAS_FILE";
@@ -121,7 +122,7 @@ impl ScriptEnv {
 
     /// The text of the configuration file. If it cannot be read, prints the error and returns an empty text.
     fn config_text(&self) -> String {
-        crate::server::config_files::read(Path::new(&self.config)).unwrap_or_else(|error| {
+        zkd_io::disk::read_text(Path::new(&self.config)).unwrap_or_else(|error| {
             print_error_line(format!("zkd: {error:#}"));
             String::new()
         })

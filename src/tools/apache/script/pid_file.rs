@@ -7,9 +7,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, getpid, test_kill_process};
+use zkd_io::platform::read_kernel_file;
 
 use super::setting;
-use crate::platform::read_kernel_file;
 
 /// The process whose id is in a pid file.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -75,7 +75,7 @@ fn has_other_data(process: &Path, words: &[impl AsRef<str>], data_dir: &Path) ->
     let named = words.iter().position(|word| *word == "--config").and_then(|at| words.get(at + 1));
     // Resolve relative paths through the `cwd` link, which works even if the directory has been moved.
     let config = named.or_else(|| words.last()).map(|config| process.join("cwd").join(config));
-    let text = config.and_then(|config| crate::server::config_files::read(&config).ok());
+    let text = config.and_then(|config| zkd_io::disk::read_text(&config).ok());
     let theirs = text.and_then(|text| setting(&text, "dataDir"));
     theirs.is_some_and(|theirs| {
         let (theirs, ours) = (fs::canonicalize(process.join("cwd").join(theirs)), fs::canonicalize(data_dir));

@@ -8,27 +8,26 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Signal, kill_process};
+use zkd_core::config::{AppliedOptions, is_secret};
+use zkd_io::disk::{Directory, create_directory, create_file};
+use zkd_io::platform::exits_within;
+use zkd_io::terminal::safe_text::Safe;
+use zkd_server::admin::VERSION;
+use zkd_server::hidden_settings;
+use zkd_server::script_settings::{self, ScriptSettings};
 
 use super::pid_file::{self, PidFileOwner, pid_of};
 use super::{ScriptEnv, print_error_line, print_text, status};
-use crate::config::{AppliedOptions, is_secret};
-use crate::disk::{Directory, create_directory, create_file};
-use crate::platform::exits_within;
-use crate::server::admin::VERSION;
-use crate::server::hidden_settings;
-use crate::server::script_settings::{self, ScriptSettings};
-use crate::terminal::safe_text::Safe;
 
 /// What the script can do, in the order of its usage text.
-pub(crate) const ACTIONS: [&str; 7] =
-    ["start", "start-foreground", "stop", "version", "restart", "status", "print-cmd"];
+pub const ACTIONS: [&str; 7] = ["start", "start-foreground", "stop", "version", "restart", "status", "print-cmd"];
 /// A server has started if its process still runs after this time.
 const START_WAIT: Duration = Duration::from_secs(1);
 /// How long `stop` waits for the server to exit.
 const STOP_WAIT: Duration = Duration::from_secs(10);
 
 /// `called` is the name by which the script was called; `shown` is the name in the usage text.
-pub(crate) fn run(called: &str, shown: &str, mut args: Vec<String>) -> ExitCode {
+pub fn run(called: &str, shown: &str, mut args: Vec<String>) -> ExitCode {
     let mut env = ScriptEnv::new(called, &mut args);
     if let Some(name) = args.get(1).filter(|name| !name.is_empty()) {
         env.config = env.config_named(name);

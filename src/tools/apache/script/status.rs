@@ -4,11 +4,12 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use zkd_client::admin_api::overview::Endpoint;
+use zkd_core::config::is_zookeeper_property;
+
 use super::{ScriptEnv, print_error_line, print_text, setting};
-use crate::client::overview::Endpoint;
-use crate::config::is_zookeeper_property;
-use crate::tools::client_args::client_properties;
-use crate::tools::status::{ask_mode, not_running, tls_for_status};
+use crate::client_args::client_properties;
+use crate::status::{ask_mode, not_running, tls_for_status};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct ConfiguredPort {
@@ -18,7 +19,7 @@ struct ConfiguredPort {
 }
 
 pub(super) fn run(env: &ScriptEnv, text: &str) -> ExitCode {
-    let read = |file: &str| crate::server::config_files::read(Path::new(file)).ok();
+    let read = |file: &str| zkd_io::disk::read_text(Path::new(file)).ok();
     let (words, found) = find(text, &env.directory(text, "dataDir").unwrap_or_default(), &read);
     for word in words {
         print_text(&format!("{word}\n"));

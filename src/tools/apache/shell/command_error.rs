@@ -2,9 +2,10 @@
 
 use std::fmt;
 
+use zkd_client::ClientError;
+use zkd_core::wire::proto::ErrorCode;
+
 use crate::apache::commons_cli::OptionError;
-use crate::client::ClientError;
-use crate::wire::proto::ErrorCode;
 
 /// Why a command has failed.
 #[derive(Debug)]

@@ -1,10 +1,11 @@
 //! The table of commands: their usage texts, options and numbers of arguments (TO-13 to TO-25).
 
+use zkd_io::terminal::print_error_line;
+
 use super::command_error::CommandError;
 use super::print::print_line;
 use super::{Shell, quota, read, session, write};
 use crate::apache::commons_cli::{CommandOption, OptionGroup, ParsedCommand, flag, parse, value};
-use crate::terminal::print_error_line;
 
 /// A command that needs a session.
 struct ShellCommand {
@@ -129,7 +130,7 @@ pub(super) fn is_known(name: &str) -> bool {
 }
 
 /// The names of all commands, in order.
-pub(crate) fn names() -> Vec<&'static str> {
+pub fn names() -> Vec<&'static str> {
     let mut names: Vec<_> = COMMANDS.iter().map(|command| command.name).chain(OWN.map(|(name, _)| name)).collect();
     names.sort_unstable();
     names

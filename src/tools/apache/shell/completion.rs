@@ -8,10 +8,11 @@ use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
 use rustyline::validate::Validator;
 use rustyline::{Context, Helper};
+use zkd_client::{Client, SessionState, Watch};
+use zkd_core::wire::text::is_harmful;
+use zkd_io::terminal::safe_text::Safe;
 
 use super::commands;
-use crate::client::{Client, SessionState, Watch};
-use crate::terminal::safe_text::{Safe, is_harmful};
 
 /// How long the server may take to list the children of a znode. The terminal does nothing else meanwhile.
 const LIST_TIME_MAX: Duration = Duration::from_secs(2);

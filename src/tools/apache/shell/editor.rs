@@ -7,9 +7,9 @@ use std::sync::Arc;
 use rustyline::error::ReadlineError;
 use rustyline::history::MemHistory;
 use rustyline::{CompletionType, Config, Editor, ExternalPrinter};
+use zkd_client::Client;
 
 use super::completion::ShellCompleter;
-use crate::client::Client;
 
 /// The terminal and its history.
 pub(super) struct CommandEditor(Editor<ShellCompleter, MemHistory>);

@@ -27,25 +27,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-
 use command_error::CommandError;
-pub(crate) use commands::names as command_names;
+pub use commands::names as command_names;
 use editor::{CommandEditor, UserInput};
 use print::{EventPrinter, print_line};
 use settings::ShellOptions;
+use zkd_client::{Client, EventKind, KeeperState, SessionState, WatchedEvent};
+use zkd_io::terminal::{print_error_line, print_text};
 
-use crate::client::{Client, EventKind, KeeperState, SessionState, WatchedEvent};
-use crate::terminal::{print_error_line, print_text};
-use crate::tools::client_args::flags_of_environment;
+use crate::client_args::flags_of_environment;
 
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true)]
-pub(crate) struct ShellArgs {
+pub struct ShellArgs {
     /// The options of zkCli.sh, then a command. Without a command, commands are read from standard input. Options: -server
     /// HOST:PORT[,...][/CHROOT], -timeout MS, -r (also use read-only servers), -waitforconnection, -client-configuration FILE,
     /// -quiet (print only results). Without -server, ZKD_SERVER applies.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    pub(crate) words: Vec<OsString>,
+    pub words: Vec<OsString>,
 }
 
 /// A running shell.
@@ -91,7 +90,7 @@ const FIRST_PROMPT_WAIT: Duration = Duration::from_millis(500);
 const HISTORY: usize = 10;
 
 /// Runs `zkd cli`.
-pub(crate) fn run(words: &[OsString]) -> ExitCode {
+pub fn run(words: &[OsString]) -> ExitCode {
     let words: Vec<_> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let style = if io::stdout().is_terminal() { OutputStyle::Brief } else { OutputStyle::Apache };
     run_shell(&words, flags_of_environment(), style)
@@ -352,8 +351,9 @@ impl Shell {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::wire::ids::Zxid;
+
     use super::*;
-    use crate::wire::ids::Zxid;
 
     #[test]
     fn the_brief_style_hides_only_that_the_session_has_begun() {

@@ -9,11 +9,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-
-use crate::client::WatchedEvent;
-use crate::terminal::print_text;
-use crate::terminal::safe_text::SafeLines;
-use crate::wire::proto::{Acl, Stat};
+use zkd_client::WatchedEvent;
+use zkd_core::wire::proto::{Acl, Stat};
+use zkd_io::terminal::print_text;
+use zkd_io::terminal::safe_text::SafeLines;
 
 /// How long the end of a session waits until the line editor has printed the last events.
 const FLUSH_MAX: Duration = Duration::from_secs(1);
@@ -174,8 +173,9 @@ pub(super) fn hex_dump(data: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::wire::proto::Perms;
+
     use super::*;
-    use crate::wire::proto::Perms;
 
     #[test]
     fn dates_have_the_format_of_java() {

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use zkd_client::{Client, ClientError, CreateMode, Watch, validate};
+use zkd_core::database::tree::{QUOTA_LIMITS, QUOTA_STATS};
+use zkd_core::wire::path::QUOTA_ROOT;
+use zkd_core::wire::proto::ErrorCode;
+use zkd_io::terminal::print_error_line;
+
 use super::command_error::CommandError;
 use super::print::print_line;
 use super::{Shell, tree};
 use crate::apache::commons_cli::ParsedCommand;
-use crate::client::{Client, ClientError, CreateMode, Watch, validate};
-use crate::database::tree::{QUOTA_LIMITS, QUOTA_STATS};
-use crate::terminal::print_error_line;
-use crate::wire::path::QUOTA_ROOT;
-use crate::wire::proto::ErrorCode;
 
 const COUNT: &str = "count";
 const BYTES: &str = "bytes";
@@ -118,7 +119,7 @@ fn refuse_below(client: &Client, path: &str) -> Result<(), CommandError> {
 
 /// Fails if a znode above `path` has a quota.
 fn refuse_above(client: &Client, path: &str) -> Result<(), CommandError> {
-    let mut parents: Vec<_> = crate::wire::path::ancestors(path).filter(|parent| *parent != "/").collect();
+    let mut parents: Vec<_> = zkd_core::wire::path::ancestors(path).filter(|parent| *parent != "/").collect();
     parents.reverse();
     for parent in parents {
         let children = match client.get_children(&format!("{QUOTA_ROOT}{parent}"), Watch::No).wait() {
@@ -135,7 +136,7 @@ fn refuse_above(client: &Client, path: &str) -> Result<(), CommandError> {
 fn write(client: &Client, path: &str, wanted: &Track) -> Result<(), CommandError> {
     let create = |path: &str, data: Option<&[u8]>| client.create(path, data, CreateMode::Persistent).wait();
     let full = format!("{QUOTA_ROOT}{path}");
-    let mut above: Vec<_> = crate::wire::path::ancestors(&full).filter(|parent| *parent != "/").collect();
+    let mut above: Vec<_> = zkd_core::wire::path::ancestors(&full).filter(|parent| *parent != "/").collect();
     above.reverse();
     above.push(&full);
     for path in above {
@@ -228,7 +229,7 @@ fn remove(client: &Client, path: &str, command: &ParsedCommand) -> Result<(), Co
     let mut at = full.as_str();
     while at != QUOTA_ROOT && client.get_children(at, Watch::No).wait()?.0.is_empty() {
         client.delete(at, -1).wait()?;
-        at = crate::wire::path::split(at).map_or(QUOTA_ROOT, |(parent, _)| parent);
+        at = zkd_core::wire::path::split(at).map_or(QUOTA_ROOT, |(parent, _)| parent);
     }
     Ok(())
 }

@@ -2,14 +2,14 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use zkd_client::Watch;
+use zkd_core::config::DynamicConfig;
+use zkd_core::wire::proto::ErrorCode;
 
 use super::command_error::CommandError;
 use super::print::{self, print_line};
 use super::{Shell, tree};
 use crate::apache::commons_cli::ParsedCommand;
-use crate::client::Watch;
-use crate::config::DynamicConfig;
-use crate::wire::proto::ErrorCode;
 
 /// The option `-w`.
 fn watch(command: &ParsedCommand) -> Watch {

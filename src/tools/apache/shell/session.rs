@@ -1,12 +1,13 @@
 //! Commands for the session and its watches: addauth, whoami, sync, close, version, addWatch and removewatches (TO-20 to TO-25).
 
+use zkd_client::ClientError;
+use zkd_core::wire::proto::{AddWatchMode, ErrorCode, WatcherType};
+use zkd_server::admin::VERSION;
+
 use super::Shell;
 use super::command_error::CommandError;
 use super::print::print_line;
 use crate::apache::commons_cli::ParsedCommand;
-use crate::client::ClientError;
-use crate::server::admin::VERSION;
-use crate::wire::proto::{AddWatchMode, ErrorCode, WatcherType};
 
 /// addauth.
 pub(super) fn add_auth(shell: &mut Shell, command: &ParsedCommand) -> Result<(), CommandError> {

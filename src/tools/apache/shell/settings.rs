@@ -3,12 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
+use zkd_client::{DEFAULT_PORT, InvalidConnectString, Options};
+use zkd_core::config::ClientConfig;
+use zkd_io::terminal::print_error_line;
+
 use super::command_error::CommandError;
-use crate::client::{DEFAULT_PORT, InvalidConnectString, Options};
-use crate::config::ClientConfig;
-use crate::terminal::print_error_line;
-use crate::tools::client_args;
-use crate::tools::connect_args::server_of_environment;
+use crate::client_args;
+use crate::connect_args::server_of_environment;
 
 /// The options before the command.
 #[derive(Clone, Debug)]

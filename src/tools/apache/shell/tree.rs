@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 
+use zkd_client::{Client, ClientError, Op, Watch};
+use zkd_core::wire::proto::ErrorCode;
+
 use super::command_error::CommandError;
-use crate::client::{Client, ClientError, Op, Watch};
-use crate::wire::proto::ErrorCode;
 
 /// Multis in flight while a tree is deleted.
 const MULTIS_MAX: usize = 10;
@@ -65,7 +66,7 @@ pub(super) fn delete_all(client: &Client, paths: &[String], batch: usize) -> boo
     in_flight.into_iter().fold(is_good, |is_good, multi| is_done(multi) && is_good)
 }
 
-fn is_done(multi: crate::client::Pending<()>) -> bool {
+fn is_done(multi: zkd_client::Pending<()>) -> bool {
     multi.wait().is_ok()
 }
 

@@ -4,16 +4,16 @@ use std::borrow::Cow;
 
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::{Engine, alphabet};
+use zkd_client::{ClientError, CreateMode, Watch};
+use zkd_core::config::DynamicConfig;
+use zkd_core::database::tree::TTL_MAX_MS;
+use zkd_core::wire::proto::{Acl, ErrorCode, Perms};
+use zkd_io::terminal::print_error_line;
 
 use super::command_error::{self, CommandError};
 use super::print::{self, print_line};
 use super::{Shell, tree};
 use crate::apache::commons_cli::ParsedCommand;
-use crate::client::{ClientError, CreateMode, Watch};
-use crate::config::DynamicConfig;
-use crate::database::tree::TTL_MAX_MS;
-use crate::terminal::print_error_line;
-use crate::wire::proto::{Acl, ErrorCode, Perms};
 
 /// The default of `-b`: the number of znodes that deleteall deletes in one multi.
 const BATCH: usize = 1000;
@@ -183,7 +183,7 @@ pub(super) fn set_acl(shell: &mut Shell, command: &ParsedCommand) -> Result<(), 
             match client.set_acl(path, &acl, version).wait() {
                 // Without a line end, as in Apache's shell.
                 Err(ClientError::Code { code, path }) => {
-                    crate::terminal::print_text(&command_error::message(code, path.as_deref()))
+                    zkd_io::terminal::print_text(&command_error::message(code, path.as_deref()))
                 }
                 other => drop(other?),
             }

@@ -1,9 +1,9 @@
 //! One complete backup: its folder, its manifest, and the range of txns that it covers.
 
 use jiff::Timestamp;
+use zkd_core::wire::ids::Zxid;
 
 use super::manifest::{BackupPart, Manifest};
-use crate::wire::ids::Zxid;
 
 /// A finished backup: a snapshot and the log after it.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -5,13 +5,13 @@ use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};
 
 use parking_lot::Mutex;
+use zkd_core::database::storage::{Dir, Disk};
 
 use super::backup::Backup;
 use super::expansion::MeasuredSnapshot;
 use super::manifest::BackupPart;
 use super::objects::Objects;
 use super::part::{UnpackedLog, open_part};
-use crate::database::storage::{Dir, Disk};
 
 /// The files of a backup under the names that they have in a data directory.
 ///

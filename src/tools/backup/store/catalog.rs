@@ -6,6 +6,10 @@
 use std::fmt;
 use std::io::{self, ErrorKind};
 
+use zkd_core::wire::ids::Zxid;
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::Safe;
+
 use super::backup::Backup;
 use super::encryption::AGE_SUFFIX;
 use super::folder_name::FolderName;
@@ -14,9 +18,6 @@ use super::manifest::{MANIFEST, MANIFEST_BYTES_MAX, Manifest, ManifestError};
 use super::objects::is_bucket;
 use super::removal::REMOVAL_MARKER;
 use super::timeline::Timeline;
-use crate::terminal::print_error_line;
-use crate::terminal::safe_text::Safe;
-use crate::wire::ids::Zxid;
 
 /// The content of a location at one time.
 #[derive(Debug)]

@@ -3,22 +3,23 @@
 use std::collections::HashSet;
 use std::io;
 
+use zkd_core::config::Compression;
+use zkd_core::database::storage::snapshot::read_snapshot;
+use zkd_core::database::storage::snapshot_body::SnapshotSink;
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::database::tree::StoredStat;
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::path::is_inside;
+use zkd_core::wire::proto::AclBytes;
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::Safe;
+
 use super::backup::Backup;
 use super::backup_disk::BackupDisk;
 use super::catalog::Catalog;
 use super::location::BackupError;
 use super::timeline::{Period, Timeline};
-use crate::database::storage::compression::Compression;
-use crate::database::storage::snapshot::read_snapshot;
-use crate::database::storage::snapshot_body::SnapshotSink;
-use crate::database::storage::{Dir, Disk};
-use crate::database::tree::StoredStat;
-use crate::terminal::print_error_line;
-use crate::terminal::safe_text::Safe;
-use crate::tools::offline::{LogPosition, PAUSE_MAX_MS, PointInTime, PointInTimeError, find_position, zoned_time};
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::path::is_inside;
-use crate::wire::proto::AclBytes;
+use crate::offline::{LogPosition, PAUSE_MAX_MS, PointInTime, PointInTimeError, find_position, zoned_time};
 
 impl Catalog {
     /// The backup from which to restore the database at a point in time.

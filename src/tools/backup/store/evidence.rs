@@ -7,13 +7,13 @@ use std::io::{self, Read};
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use zkd_core::database::storage::snapshot_body::SnapshotSink;
+use zkd_core::database::tree::StoredStat;
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::proto::AclBytes;
+use zkd_core::wire::txn::{CreateKind, LogEntry, Txn, TxnDigest, TxnHeader};
 
 use super::manifest::as_text;
-use crate::database::storage::snapshot_body::SnapshotSink;
-use crate::database::tree::StoredStat;
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::proto::AclBytes;
-use crate::wire::txn::{CreateKind, LogEntry, Txn, TxnDigest, TxnHeader};
 
 /// How many witnesses are taken from a snapshot.
 const SNAPSHOT_WITNESSES: usize = 16;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::wire::ids::Zxid;
+use zkd_core::wire::ids::Zxid;
 
 /// The zxid of the snapshot in 16 digits. If another backup has begun with the same zxid, a number follows.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -7,7 +7,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::platform::make_thread_idle;
+use zkd_io::platform::make_thread_idle;
 
 /// A piece of work needs a few milliseconds. If it takes longer than this, the machine is busy.
 const BUSY_AFTER: Duration = Duration::from_millis(50);

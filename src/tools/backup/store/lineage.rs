@@ -10,17 +10,17 @@
 use std::ops::ControlFlow;
 
 use jiff::Timestamp;
+use zkd_core::config::Compression;
+use zkd_core::database::storage::read_until::each_txn;
+use zkd_core::database::storage::snapshot::read_snapshot;
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::wire::ids::Zxid;
+use zkd_io::terminal::safe_text::Safe;
 
 use super::backup::Backup;
 use super::evidence::{SnapshotSurvey, WITNESSES_MAX, Witness};
 use super::location::Location;
-use crate::database::storage::compression::Compression;
-use crate::database::storage::read_until::each_txn;
-use crate::database::storage::snapshot::read_snapshot;
-use crate::database::storage::{Dir, Disk};
-use crate::terminal::safe_text::Safe;
-use crate::tools::offline::zoned_time;
-use crate::wire::ids::Zxid;
+use crate::offline::zoned_time;
 
 /// What the log of a server shows about the newest backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

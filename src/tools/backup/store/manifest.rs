@@ -6,13 +6,13 @@ use std::str::FromStr;
 use jiff::Timestamp;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use zkd_core::config::Compression;
+use zkd_core::database::storage::log_files::LogFile;
+use zkd_core::database::storage::snapshot_files::SnapshotFile;
+use zkd_core::wire::ids::Zxid;
 
 use super::encryption::{AGE_SUFFIX, RECIPIENTS_MAX};
 use super::evidence::{SnapshotSource, Witness};
-use crate::database::storage::compression::Compression;
-use crate::database::storage::log_files::LogFile;
-use crate::database::storage::snapshot_files::SnapshotFile;
-use crate::wire::ids::Zxid;
 
 /// The name of the manifest in the folder of a backup.
 pub(crate) const MANIFEST: &str = "manifest.json";

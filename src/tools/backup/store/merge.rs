@@ -10,13 +10,13 @@ use std::fmt;
 use std::io::{self, Cursor, Read};
 
 use bytes::Bytes;
+use zkd_core::database::storage::txn_log::HEADER_LENGTH;
 
 use super::encryption::AgeRecipients;
 use super::manifest::{BackupPart, Manifest};
 use super::objects::Objects;
 use super::pack::Packer;
 use super::part::{UnpackedLog, open_part};
-use crate::database::storage::txn_log::HEADER_LENGTH;
 
 /// The number of parts that are merged into one.
 const MERGED_PARTS: usize = 32;

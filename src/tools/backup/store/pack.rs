@@ -10,11 +10,11 @@ use flate2::write::GzEncoder;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use zkd_core::wire::ids::Zxid;
 
 use super::encryption::AgeRecipients;
 use super::idle_work::IdleWork;
 use super::manifest::BackupPart;
-use crate::wire::ids::Zxid;
 
 /// Compression must keep up with a disk, and higher levels save little on this data.
 const LEVEL: Compression = Compression::fast();

@@ -3,6 +3,12 @@
 use std::io::{self, Read, Write};
 
 use jiff::Timestamp;
+use zkd_core::config::Compression;
+use zkd_core::database::storage::log_files::{LogFile, follows};
+use zkd_core::database::storage::snapshot::RECORD_BYTES_MAX;
+use zkd_core::database::storage::txn_log::{LogError, LogFault, LogReader, LogStep, put_header, put_record};
+use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::txn::{LogEntry, TxnHeader};
 
 use super::encryption::AgeRecipients;
 use super::evidence::{Witness, txn_fingerprint};
@@ -10,12 +16,6 @@ use super::manifest::{BackupPart, Manifest};
 use super::pack::Packer;
 use super::upload::Upload;
 use super::writer::WriteError;
-use crate::database::storage::compression::Compression;
-use crate::database::storage::log_files::{LogFile, follows};
-use crate::database::storage::snapshot::RECORD_BYTES_MAX;
-use crate::database::storage::txn_log::{LogError, LogFault, LogReader, LogStep, put_header, put_record};
-use crate::wire::ids::Zxid;
-use crate::wire::txn::{LogEntry, TxnHeader};
 
 /// The approximate maximum size of a part of the log, in bytes.
 const LOG_BYTES_MAX: u64 = 32 << 20;

@@ -6,6 +6,9 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use zkd_core::database::storage::disk::is_unfinished_file;
+use zkd_core::wire::ids::Zxid;
+use zkd_io::disk::{Directory, remove_gradually, wait_until_freed};
 
 use super::backup::Backup;
 use super::location::Location;
@@ -13,9 +16,6 @@ use super::manifest::{MANIFEST, Manifest};
 use super::merge::merge_level;
 use super::objects::{Backend, Objects, StoredFile};
 use super::upload::Upload;
-use crate::database::storage::disk::is_unfinished_file;
-use crate::disk::{Directory, remove_gradually, wait_until_freed};
-use crate::wire::ids::Zxid;
 
 /// How long to keep files that a merge has replaced: a reader may still be using an older manifest.
 pub(crate) const REPLACED_FILES_STAY: Duration = Duration::from_secs(3600);

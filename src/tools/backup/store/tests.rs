@@ -7,21 +7,21 @@ use flate2::write::GzEncoder;
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
+use zkd_core::config::Compression;
+use zkd_core::database::storage::disk::temporary_name;
+use zkd_core::database::storage::read_until::each_txn;
+use zkd_core::database::storage::snapshot::{SnapshotWriter, Trailer};
+use zkd_core::database::storage::snapshot_body::{put_count, put_terminator, put_znode};
+use zkd_core::database::storage::txn_log::{put_header, put_record};
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::database::tree::StoredStat;
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::proto::{AclBytes, OPEN_ACL, OpCode};
+use zkd_core::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
 
 use super::manifest::MANIFEST;
 use super::*;
-use crate::database::storage::compression::Compression;
-use crate::database::storage::disk::temporary_name;
-use crate::database::storage::read_until::each_txn;
-use crate::database::storage::snapshot::{SnapshotWriter, Trailer};
-use crate::database::storage::snapshot_body::{put_count, put_terminator, put_znode};
-use crate::database::storage::txn_log::{put_header, put_record};
-use crate::database::storage::{Dir, Disk};
-use crate::database::tree::StoredStat;
-use crate::tools::offline::{PointInTime, find_position};
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::proto::{AclBytes, OPEN_ACL, OpCode};
-use crate::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
+use crate::offline::{PointInTime, find_position};
 
 const SECOND_MS: i64 = 1000;
 

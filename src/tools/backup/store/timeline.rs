@@ -3,10 +3,10 @@
 use std::fmt;
 
 use jiff::Timestamp;
+use zkd_core::wire::ids::Zxid;
 
 use super::backup::Backup;
-use crate::tools::offline::zoned_time;
-use crate::wire::ids::Zxid;
+use crate::offline::zoned_time;
 
 /// A message names at most this many periods.
 const PERIODS_SHOWN: usize = 10;

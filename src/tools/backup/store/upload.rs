@@ -4,9 +4,10 @@ use std::error::Error;
 use std::fs;
 use std::io::{self, Write};
 
+use zkd_io::disk::{Directory, NewFile, sync_dir};
+
 use super::bucket::ObjectUpload;
 use super::objects::{Backend, Objects};
-use crate::disk::{Directory, NewFile, sync_dir};
 
 /// A large file is sent to a bucket in pieces of this size, in bytes. S3 takes 10,000 of them.
 const PIECE_BYTES: usize = 16 << 20;

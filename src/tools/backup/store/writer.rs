@@ -7,6 +7,11 @@ use std::io::{self, Read, Write};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use zkd_core::config::Compression;
+use zkd_core::database::storage::snapshot::{SnapshotError, read_snapshot};
+use zkd_core::database::storage::snapshot_files::SnapshotFile;
+use zkd_core::database::storage::txn_log::LogError;
+use zkd_core::wire::ids::Zxid;
 
 use super::backup::Backup;
 use super::catalog::{Catalog, UnreadableFolder};
@@ -23,11 +28,6 @@ use super::objects::is_bucket;
 use super::pack::Packer;
 use super::pack_log::{PackedLog, pack_log};
 use super::part::Damage;
-use crate::database::storage::compression::Compression;
-use crate::database::storage::snapshot::{SnapshotError, read_snapshot};
-use crate::database::storage::snapshot_files::SnapshotFile;
-use crate::database::storage::txn_log::LogError;
-use crate::wire::ids::Zxid;
 
 /// A backup with this many files is not continued: its manifest is rewritten with each one. A day of `--continuous` has fewer.
 const FILES_MAX: usize = 30_000;

@@ -9,15 +9,15 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use zkd_io::java::jvm_options::TOOL_VARIABLE;
+use zkd_io::terminal::print_error_line;
+use zkd_server::hidden_settings;
+use zkd_server::logging::is_audit_line;
+use zkd_server::temporary::TemporaryServer;
 
 use super::observer::ObserverOptions;
 use super::report::TrialProgress;
-use crate::apache::migrate::takeover::Takeover;
-use crate::jvm_options::TOOL_VARIABLE;
-use crate::server::hidden_settings;
-use crate::server::logging::is_audit_line;
-use crate::server::temporary::TemporaryServer;
-use crate::terminal::print_error_line;
+use crate::migrate::takeover::Takeover;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const SILENCE_MAX: Duration = Duration::from_secs(10);

@@ -12,6 +12,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use zkd_core::config::Config;
+use zkd_io::terminal::interrupt::Interrupt;
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::{Safe, SafeLines};
 
 use self::child::ObserverProcess;
 use self::observer::ObserverOptions;
@@ -19,11 +23,7 @@ pub(super) use self::observer::{ObserverArgs, observe};
 use self::report::{TreeState, TrialProgress, TrialReport};
 use super::CheckArgs;
 use super::takeover::Takeover;
-use crate::config::Config;
-use crate::terminal::interrupt::Interrupt;
-use crate::terminal::print_error_line;
-use crate::terminal::safe_text::{Safe, SafeLines};
-use crate::tools::values::seconds_or_duration;
+use crate::values::seconds_or_duration;
 
 /// Each attempt to join may cost the leader a snapshot.
 const FAILED_JOINS_MAX: u64 = 3;

@@ -8,17 +8,17 @@ use std::process::ExitCode;
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use rustix::process::Pid;
+use zkd_core::config::{Config, ServerAddress, ServerRole, ServerSpec};
+use zkd_core::wire::ids::Sid;
+use zkd_io::terminal::exit_code;
+use zkd_server::admin::ServerView;
+use zkd_server::config_files::load as load_config;
+use zkd_server::logging::{self, LoggingArgs};
+use zkd_server::process::{self, ProcessKind};
+use zkd_server::temporary::TemporaryServer;
 
 use super::report::TrialProgress;
-use crate::apache::migrate::logins::source_towards;
-use crate::config::{Config, ServerAddress, ServerRole, ServerSpec};
-use crate::server::admin::ServerView;
-use crate::server::config_files::load as load_config;
-use crate::server::logging::{self, LoggingArgs};
-use crate::server::process::{self, ProcessKind};
-use crate::server::temporary::TemporaryServer;
-use crate::terminal::exit_code;
-use crate::wire::ids::Sid;
+use crate::migrate::logins::source_towards;
 
 /// The highest ID whose sessions are safe with any settings. With `emulate353TTLNodes`, Apache takes an ephemeral znode from a higher
 /// one for a TTL znode.
@@ -49,7 +49,7 @@ impl ObserverOptions {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::apache::migrate) struct ObserverArgs {
+pub(in crate::migrate) struct ObserverArgs {
     config: PathBuf,
     directory: PathBuf,
     #[arg(value_parser = clap::value_parser!(i32).range(1..))]
@@ -58,13 +58,13 @@ pub(in crate::apache::migrate) struct ObserverArgs {
     options: ObserverOptions,
 }
 
-pub(in crate::apache::migrate) fn observe(args: &ObserverArgs) -> ExitCode {
+pub(in crate::migrate) fn observe(args: &ObserverArgs) -> ExitCode {
     // The directory is removed at the end, so it must be one that holds nothing else.
     if !fs::read_dir(&args.directory).is_ok_and(|mut entries| entries.next().is_none()) {
         return exit_code(Err(anyhow!("{} is not an empty directory", args.directory.display())));
     }
     let temporary = TemporaryServer::supervised(args.directory.clone(), Pid::from_raw(args.parent), progress_line);
-    process::run(&ProcessKind::Temporary(temporary), || {
+    process::run(env!("CARGO_PKG_VERSION"), &ProcessKind::Temporary(temporary), || {
         logging::start(&LoggingArgs::warnings());
         let mut config = load(args)?;
         isolate(&mut config, args.options.serve);

@@ -4,13 +4,13 @@ use std::fmt;
 
 use indicatif::{HumanBytes, HumanCount};
 use serde::{Deserialize, Serialize};
+use zkd_core::metrics::{AdvancedSummary, BasicSummary};
+use zkd_core::replication::zab::{Ensemble, Membership};
+use zkd_core::wire::ids::Sid;
+use zkd_io::net::bytes_from_leaders;
+use zkd_server::admin::{ServerView, memory_pages};
 
-use crate::apache::migrate::report::{MigrationReport, list};
-use crate::metrics::{AdvancedSummary, BasicSummary};
-use crate::net::bytes_from_leaders;
-use crate::replication::zab::{Ensemble, Membership};
-use crate::server::admin::{ServerView, memory_pages};
-use crate::wire::ids::Sid;
+use crate::migrate::report::{MigrationReport, list};
 
 /// The exit status of a trial that has neither failed nor verified its tree.
 const INCONCLUSIVE: u8 = 4;
@@ -124,7 +124,7 @@ impl fmt::Display for TrialProgress {
 }
 
 #[derive(Debug, Serialize)]
-pub(in crate::apache::migrate) struct TrialReport {
+pub(in crate::migrate) struct TrialReport {
     pub(super) passed: bool,
     pub(super) failure: Option<String>,
     #[serde(flatten)]
@@ -135,7 +135,7 @@ pub(in crate::apache::migrate) struct TrialReport {
 }
 
 impl TrialReport {
-    pub(in crate::apache::migrate) const fn exit_status(&self) -> u8 {
+    pub(in crate::migrate) const fn exit_status(&self) -> u8 {
         match self.failure {
             Some(_) => 1,
             None if self.check.ready && !self.passed => INCONCLUSIVE,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use tracing::warn;
 
 use super::queue::LargeRequestGuard;
 use super::{

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
 
+use tracing::warn;
+
 use super::Database;
 use crate::config::{Config, ElasticShare};
 use crate::database::pipeline::{UnreadResponses, disconnect};

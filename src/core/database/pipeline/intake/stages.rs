@@ -13,6 +13,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use tracing::warn;
+
 use super::waiting::{Deadline, NextRequest, wait_max};
 use super::{IntakePass, OpenTurn, Wait, WaitReason};
 use crate::database::pipeline::admission::{PoolShare, RateExcess};

@@ -5,6 +5,8 @@
 //! 3. A client that waits for its rate limit or for itself holds nothing. A write in a queue keeps the memory for its own bytes,
 //!    which only writes behind it wait for.
 
+use tracing::warn;
+
 use super::backlog::RequestBacklog;
 use super::stages::{RequestStage, RequestTicket};
 use super::{Intake, IntakePass, LENGTH_BYTES, frame_length};

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
+use tracing::warn;
 
 use super::multi::FailedPart;
 use super::{PrepareConfig, TxnContext, TxnPreparer};

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use tracing::warn;
+
 use super::{IfLong, ReadContext};
 use crate::database::auth::PathAccess;
 use crate::database::pipeline::Database;

@@ -1,5 +1,7 @@
 //! Sets watches, as far as memory and `maxWatchesPerSession` allow (docs/overload.md).
 
+use tracing::warn;
+
 use super::ReadContext;
 use crate::database::pipeline::activity::abbreviate;
 use crate::database::pipeline::client_connection::ConnectionState;

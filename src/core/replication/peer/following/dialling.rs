@@ -2,8 +2,8 @@
 
 use super::super::LearnerPort;
 use crate::backoff::Backoff;
-use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::Leave;
+use crate::replication::peer::state::PeerState;
 use crate::time::{Instant, Millis, Now, earliest};
 use crate::wire::ids::{LinkId, Sid};
 
@@ -11,9 +11,9 @@ use crate::wire::ids::{LinkId, Sid};
 /// notice its election slightly later than this server. More rounds follow until `undecided_until`.
 const ROUNDS_MAX: u32 = 12;
 /// A running machine refuses a connection at once. If an attempt has failed after more than this time, no machine has
-/// answered. [`Core::join_timeout`] lengthens this time on a slow network.
+/// answered. [`PeerState::join_timeout`] lengthens this time on a slow network.
 const REFUSAL_TIME: Millis = Millis(500);
-/// How long TCP may take to connect. It covers one lost packet, and [`Core::join_timeout`] lengthens it too.
+/// How long TCP may take to connect. It covers one lost packet, and [`PeerState::join_timeout`] lengthens it too.
 const CONNECT_TIMEOUT: Millis = Millis(1200);
 /// The longest wait between two rounds, unless `observer.reconnectDelayMs` is longer.
 const REDIAL_MAX: Millis = Millis(1280);
@@ -42,16 +42,16 @@ pub(super) struct Dialling {
 
 impl Dialling {
     /// Chooses the candidates. The first attempt needs a call of [`Dialling::dial`].
-    pub(super) fn begin(core: &mut Core, now: Now, leader: Sid) -> Self {
-        let config = core.quorum();
-        let wants_master = config.observer_master_port.is_some() && core.observes();
+    pub(super) fn begin(peer: &mut PeerState, now: Now, leader: Sid) -> Self {
+        let config = peer.quorum();
+        let wants_master = config.observer_master_port.is_some() && peer.observes();
         // Any follower may be an observer master. If the leader is the only voter, there is none, and observers learn from the
         // leader.
         let mut masters = Vec::new();
         if wants_master {
-            masters.extend(core.members().voters().filter(|sid| *sid != leader));
+            masters.extend(peer.members().voters().filter(|sid| *sid != leader));
         }
-        let undecided_until = now.instant + 2 * core.finalize_wait();
+        let undecided_until = now.instant + 2 * peer.finalize_wait();
         let mut dialling = Self {
             port: if masters.is_empty() { LearnerPort::Quorum } else { LearnerPort::ObserverMaster },
             candidates: if masters.is_empty() { vec![leader] } else { masters },
@@ -60,9 +60,9 @@ impl Dialling {
             dialled_at: now.instant,
             redial_at: None,
             undecided_until,
-            until: connect_deadline(core, now),
+            until: connect_deadline(peer, now),
         };
-        core.random.shuffle(&mut dialling.candidates);
+        peer.random.shuffle(&mut dialling.candidates);
         dialling
     }
 
@@ -71,47 +71,47 @@ impl Dialling {
         self.candidates.get(self.at).copied().unwrap_or(Sid(0))
     }
 
-    pub(super) fn dial(&mut self, core: &mut Core, now: Now) -> LinkId {
-        let link = core.new_link();
+    pub(super) fn dial(&mut self, peer: &mut PeerState, now: Now) -> LinkId {
+        let link = peer.new_link();
         self.dialled_at = now.instant;
         self.redial_at = None;
-        core.outbox.dial_leader(link, self.target(), self.port, core.join_timeout(CONNECT_TIMEOUT));
+        peer.outbox.dial_leader(link, self.target(), self.port, peer.join_timeout(CONNECT_TIMEOUT));
         link
     }
 
     /// Connects again to the server that was reached.
-    pub(super) fn again(&mut self, core: &mut Core, now: Now) -> LinkId {
+    pub(super) fn again(&mut self, peer: &mut PeerState, now: Now) -> LinkId {
         self.rounds = Backoff::NONE;
-        self.until = connect_deadline(core, now);
-        self.dial(core, now)
+        self.until = connect_deadline(peer, now);
+        self.dial(peer, now)
     }
 
     /// The last attempt has failed. Tries the next server, if there is one. If the leader's machine does not respond at all, it
     /// will not for some time, so an election has to find out whether another server can lead.
     ///
     /// Returns the link of the next attempt; `None` if that is left to [`Dialling::tick`].
-    pub(super) fn failed(&mut self, core: &mut Core, now: Now) -> Result<Option<LinkId>, Leave> {
-        if now.since(self.dialled_at) >= core.join_timeout(REFUSAL_TIME) {
-            core.detector.failed_joins.fail(now.instant);
+    pub(super) fn failed(&mut self, peer: &mut PeerState, now: Now) -> Result<Option<LinkId>, Leave> {
+        if now.since(self.dialled_at) >= peer.join_timeout(REFUSAL_TIME) {
+            peer.detector.failed_joins.fail(now.instant);
             if self.port == LearnerPort::Quorum {
-                return Err(self.give_up(core, "the leader does not respond"));
+                return Err(self.give_up(peer, "the leader does not respond"));
             }
         }
         self.at += 1;
         if self.at < self.candidates.len() {
-            return Ok(Some(self.dial(core, now)));
+            return Ok(Some(self.dial(peer, now)));
         }
-        self.end_round(core, now)?;
+        self.end_round(peer, now)?;
         Ok(None)
     }
 
     /// All candidates have failed. Schedules the next round, or gives up.
-    fn end_round(&mut self, core: &mut Core, now: Now) -> Result<(), Leave> {
+    fn end_round(&mut self, peer: &mut PeerState, now: Now) -> Result<(), Leave> {
         self.at = 0;
         self.rounds.fail(now.instant);
-        core.random.shuffle(&mut self.candidates);
+        peer.random.shuffle(&mut self.candidates);
         if self.rounds.failures() < ROUNDS_MAX {
-            let config = core.quorum();
+            let config = peer.quorum();
             let wait_min = match self.port {
                 LearnerPort::Quorum => Millis::ZERO,
                 LearnerPort::ObserverMaster => Millis(config.observer_reconnect_ms),
@@ -132,28 +132,28 @@ impl Dialling {
             LearnerPort::Quorum => "the leader cannot be reached",
             LearnerPort::ObserverMaster => "an observer master cannot be reached",
         };
-        Err(self.give_up(core, reason))
+        Err(self.give_up(peer, reason))
     }
 
-    fn give_up(&self, core: &mut Core, reason: &str) -> Leave {
+    fn give_up(&self, peer: &mut PeerState, reason: &str) -> Leave {
         match self.port {
             LearnerPort::Quorum => {
-                let cause = core.why_leader_is_too_old(self.target());
+                let cause = peer.why_leader_is_too_old(self.target());
                 // The leader may need more voters than this server thinks. With equal times, those could take turns for ever.
-                let jitter = Millis(core.random.u64(..=core.avoid_time().0 / 4));
-                Leave::avoiding(self.target(), core.avoid_time() + jitter, cause.as_deref().unwrap_or(reason))
+                let jitter = Millis(peer.random.u64(..=peer.avoid_time().0 / 4));
+                Leave::avoiding(self.target(), peer.avoid_time() + jitter, cause.as_deref().unwrap_or(reason))
             }
             LearnerPort::ObserverMaster => Leave::because(reason),
         }
     }
 
     /// Time has passed, and no server was reached yet.
-    pub(super) fn tick(&mut self, core: &mut Core, now: Now) -> Result<Option<LinkId>, Leave> {
+    pub(super) fn tick(&mut self, peer: &mut PeerState, now: Now) -> Result<Option<LinkId>, Leave> {
         if now.instant >= self.until {
-            return Err(self.give_up(core, "the leader was not reached in time"));
+            return Err(self.give_up(peer, "the leader was not reached in time"));
         }
         let is_due = self.redial_at.is_some_and(|at| now.instant >= at);
-        if is_due { Ok(Some(self.dial(core, now))) } else { Ok(None) }
+        if is_due { Ok(Some(self.dial(peer, now))) } else { Ok(None) }
     }
 
     /// When [`Dialling::tick`] is due.
@@ -163,6 +163,6 @@ impl Dialling {
 }
 
 /// When this server stops trying to connect (`connectToLearnerMasterLimit`).
-fn connect_deadline(core: &Core, now: Now) -> Instant {
-    now.instant + core.ticks(core.quorum().connect_limit.unwrap_or_else(|| core.quorum().init_limit))
+fn connect_deadline(peer: &PeerState, now: Now) -> Instant {
+    now.instant + peer.ticks(peer.quorum().connect_limit.unwrap_or_else(|| peer.quorum().init_limit))
 }

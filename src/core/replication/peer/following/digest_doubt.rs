@@ -3,8 +3,10 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::replication::peer::core::{Core, Upstream};
+use tracing::error;
+
 use crate::replication::peer::leave::Outcome;
+use crate::replication::peer::state::{PeerState, Upstream};
 use crate::replication::zab::{DigestMessage, Packet};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::Zxid;
@@ -26,9 +28,9 @@ pub(super) struct DigestDoubt {
 }
 
 impl DigestDoubt {
-    pub(super) fn new(core: &Core, upstream: Upstream) -> Self {
-        core.config.metrics.repair.digests_differ.store(false, Relaxed);
-        let database = core.database.read();
+    pub(super) fn new(peer: &PeerState, upstream: Upstream) -> Self {
+        peer.config.metrics.repair.digests_differ.store(false, Relaxed);
+        let database = peer.database.read();
         Self {
             can_ask: upstream == Upstream::Leader,
             mismatches: database.digests().mismatches,
@@ -38,10 +40,10 @@ impl DigestDoubt {
     }
 
     /// Tells the leader if digests have differed since the last time, or the tree is suspect.
-    pub(super) fn tick(&mut self, core: &mut Core, now: Now) {
-        let database = core.database.read();
+    pub(super) fn tick(&mut self, peer: &mut PeerState, now: Now) {
+        let database = peer.database.read();
         let has_just_asked = self.asked_at.is_some_and(|at| now.instant < at + REPEAT_INTERVAL);
-        let is_suspect = core.is_tree_suspect();
+        let is_suspect = peer.is_tree_suspect();
         if has_just_asked || (database.last_zxid() == self.checked && !is_suspect) {
             return;
         }
@@ -51,34 +53,34 @@ impl DigestDoubt {
         self.mismatches = mismatches;
         // A snapshot is compared only from the first equal digest on. That of a zkd leader is exact, so the first must be equal.
         let has_never_matched =
-            database.is_fuzzy() && database.tree().options().digest && database.last_zxid() > core.role_status.since;
+            database.is_fuzzy() && database.tree().options().digest && database.last_zxid() > peer.role_status.since;
         drop(database);
-        core.config.metrics.repair.digests_differ.store(differs, Relaxed);
+        peer.config.metrics.repair.digests_differ.store(differs, Relaxed);
         if self.can_ask && (differs || has_never_matched || is_suspect) {
             self.asked_at = Some(now.instant);
-            core.outbox.send_to_leader(&Packet::Digest(DigestMessage::Doubt));
+            peer.outbox.send_to_leader(&Packet::Digest(DigestMessage::Doubt));
         }
     }
 }
 
 /// Handles a message of the leader. Everything that is committed must be applied.
-pub(super) fn digest_message(core: &mut Core, now: Now, message: DigestMessage) -> Outcome {
+pub(super) fn digest_message(peer: &mut PeerState, now: Now, message: DigestMessage) -> Outcome {
     match message {
         DigestMessage::Question(zxid) => {
-            if zxid == core.log.committed
-                && let Some(digest) = core.committed_digest()
+            if zxid == peer.log.committed
+                && let Some(digest) = peer.committed_digest()
             {
-                if core.is_tree_suspect() {
-                    core.outbox.send_to_leader(&Packet::Digest(DigestMessage::Suspect(zxid)));
+                if peer.is_tree_suspect() {
+                    peer.outbox.send_to_leader(&Packet::Digest(DigestMessage::Suspect(zxid)));
                 }
-                core.outbox.send_to_leader(&Packet::Digest(DigestMessage::Answer(zxid, digest)));
+                peer.outbox.send_to_leader(&Packet::Digest(DigestMessage::Answer(zxid, digest)));
             }
             Ok(())
         }
-        DigestMessage::Outvoted(zxid) => core.tree_is_outvoted(now, zxid),
+        DigestMessage::Outvoted(zxid) => peer.tree_is_outvoted(now, zxid),
         DigestMessage::Suspect(zxid) => {
             error!(%zxid, "this tree has failed its digests at a start of the leader that has just sent it");
-            core.set_tree_suspect(true);
+            peer.set_tree_suspect(true);
             Ok(())
         }
         DigestMessage::Doubt | DigestMessage::Answer(..) => Ok(()),

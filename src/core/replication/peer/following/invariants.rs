@@ -2,21 +2,21 @@
 
 use super::synchronisation::SyncStep;
 use super::{Learner, LearnerPhase};
-use crate::replication::peer::core::Core;
+use crate::replication::peer::state::PeerState;
 use crate::replication::zab::HistoryState;
 
 impl Learner {
     /// Panics if an invariant of the learner is broken.
-    pub(in crate::replication::peer) fn check_invariants(&self, core: &Core) {
-        let epochs = core.epochs;
-        let last = core.log.last;
+    pub(in crate::replication::peer) fn check_invariants(&self, peer: &PeerState) {
+        let epochs = peer.epochs;
+        let last = peer.log.last;
 
         // Clients are served from UPTODATE on, and in the leader's epoch.
-        let served_epoch = core.role_status.epoch;
+        let served_epoch = peer.role_status.epoch;
         assert!(served_epoch == self.epoch().unwrap_or(0), "epoch {served_epoch} is served in another phase");
         // The leader's messages wait only for work on files, whose end handles them.
         let is_truncating = matches!(self.phase, LearnerPhase::Truncating(_));
-        let may_wait = is_truncating || core.snapshots.is_writing_file();
+        let may_wait = is_truncating || peer.snapshots.is_writing_file();
         assert!(self.inbox.is_empty() || may_wait, "messages of the leader wait for nothing");
 
         match &self.phase {
@@ -40,7 +40,7 @@ impl Learner {
                 // The history is on disk before the epoch, and the epoch before the ACK of NEWLEADER (ZOOKEEPER-4643, -4646).
                 if matches!(sync.step, SyncStep::Joining | SyncStep::Joined) {
                     let is_logged = received().all(|zxid| zxid > sync.committed_at_new_leader);
-                    assert!(is_logged && core.is_log_synced(), "epoch {epoch} is joined without its history");
+                    assert!(is_logged && peer.is_log_synced(), "epoch {epoch} is joined without its history");
                 }
                 if sync.step == SyncStep::Joined {
                     assert!(epochs.current == epoch, "NEWLEADER of epoch {epoch} is acknowledged with {epochs:?}");
@@ -49,14 +49,14 @@ impl Learner {
             LearnerPhase::Serving(serving) => {
                 let epoch = serving.epoch;
                 let epoch_start = serving.epoch_start();
-                let committed = core.log.committed;
+                let committed = peer.log.committed;
                 // UPTODATE is accepted only after the ACK of NEWLEADER, when the leader's history and epoch are on disk.
                 assert!(epochs.accepted == epoch && epochs.current == epoch, "epoch {epoch} is served with {epochs:?}");
-                assert!(core.provenance.state == HistoryState::Known, "a learner serves without a history");
+                assert!(peer.provenance.state == HistoryState::Known, "a learner serves without a history");
                 // UPTODATE commits the history before the epoch. After that, a txn is logged, committed and applied, in this order.
                 assert!(epoch_start <= committed, "epoch {epoch} is served, but only {committed} is committed");
                 assert!(committed <= last.max(epoch_start), "{committed} is committed, but the log ends at {last}");
-                let applied = core.database.read().last_zxid();
+                let applied = peer.database.read().last_zxid();
                 assert!(applied <= committed, "{applied} is applied, but only {committed} is committed");
                 // Each COMMIT is matched with the oldest proposal, so they wait in the order of the log.
                 assert!(serving.pending.iter().is_sorted_by(|a, b| a < b), "proposals are out of order");

@@ -5,13 +5,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::super::core::Core;
+use tracing::{debug, info};
+
 use super::super::learner_handler::{
     LearnerHandler, LearnerHandlers, LearnerStage, earlier_connection, learner_statuses, remove_learner, send_cards,
     sid_of, too_new,
 };
 use super::super::learner_sync::{Rejected, log_read, sample_syncs, synchronise_waiting};
 use super::super::role_status::RoleStatus;
+use super::super::state::PeerState;
 use super::super::{LearnerPort, Output};
 use crate::events::Event;
 use crate::metrics::Counter;
@@ -59,8 +61,8 @@ pub(super) struct Activation {
 
 impl Observers {
     /// Begins to accept observers.
-    pub(super) fn begin(core: &mut Core, now: Now, epoch: Zxid, leader: PeerFeatures) -> Self {
-        core.outbox.after_log(Output::Listen(Some(LearnerPort::ObserverMaster)));
+    pub(super) fn begin(peer: &mut PeerState, now: Now, epoch: Zxid, leader: PeerFeatures) -> Self {
+        peer.outbox.after_log(Output::Listen(Some(LearnerPort::ObserverMaster)));
         Self {
             epoch,
             learners: LearnerHandlers::new(),
@@ -74,21 +76,21 @@ impl Observers {
     }
 
     /// Disconnects all observers.
-    pub(super) fn leave(core: &mut Core) {
-        core.outbox.after_log(Output::Listen(None));
+    pub(super) fn leave(peer: &mut PeerState) {
+        peer.outbox.after_log(Output::Listen(None));
     }
 
-    pub(crate) fn connected(&mut self, core: &mut Core, now: Now, link: LinkId, proof: Proof) {
-        core.outbox.learner_connected(link);
+    pub(crate) fn connected(&mut self, peer: &mut PeerState, now: Now, link: LinkId, proof: Proof) {
+        peer.outbox.learner_connected(link);
         self.learners.insert(link, LearnerHandler::new(link, now.instant, proof));
     }
 
     /// What an observer's certificate proves has changed.
-    pub(crate) fn proved(&mut self, core: &mut Core, link: LinkId, proof: Proof) {
+    pub(crate) fn proved(&mut self, peer: &mut PeerState, link: LinkId, proof: Proof) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.proof = proof;
-        if learner.accepted_id(learner.claimed_sid, core.membership()) != learner.sid {
-            self.close(core, link, "the server.N entry with its myid has changed");
+        if learner.accepted_id(learner.claimed_sid, peer.membership()) != learner.sid {
+            self.close(peer, link, "the server.N entry with its myid has changed");
         }
     }
 
@@ -102,36 +104,36 @@ impl Observers {
     }
 
     /// An observer's connection is gone.
-    pub(crate) fn gone(&mut self, core: &mut Core, link: LinkId) {
-        if remove_learner(&mut self.learners, core, link).is_some() {
-            self.report_status(core);
+    pub(crate) fn gone(&mut self, peer: &mut PeerState, link: LinkId) {
+        if remove_learner(&mut self.learners, peer, link).is_some() {
+            self.report_status(peer);
         }
     }
 
-    pub(crate) fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
+    pub(crate) fn close(&mut self, peer: &mut PeerState, link: LinkId, reason: &str) {
         if let Some(learner) = self.learners.get(&link) {
             Event::ClosedObserver { observer: learner.sid.map(|sid| sid.0), reason }.report();
-            core.outbox.close_learner(link);
-            self.gone(core, link);
+            peer.outbox.close_learner(link);
+            self.gone(peer, link);
         }
     }
 
-    fn reject(&mut self, core: &mut Core, rejected: impl IntoIterator<Item = Rejected>) {
+    fn reject(&mut self, peer: &mut PeerState, rejected: impl IntoIterator<Item = Rejected>) {
         for Rejected { link, reason } in rejected {
-            self.close(core, link, reason);
+            self.close(peer, link, reason);
         }
     }
 
-    fn report_status(&self, core: &mut Core) {
-        let learners = learner_statuses(&self.learners, core.membership());
-        core.report_status(RoleStatus { learners, ..core.role_status.clone() });
+    fn report_status(&self, peer: &mut PeerState) {
+        let learners = learner_statuses(&self.learners, peer.membership());
+        peer.report_status(RoleStatus { learners, ..peer.role_status.clone() });
     }
 
     /// Packets from an observer. Returns the sessions, with their timeouts, with which clients have moved to the
     /// observer: the leader has to say whether they are valid.
     pub(super) fn packets(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         link: LinkId,
         packets: Vec<Packet>,
@@ -144,29 +146,29 @@ impl Observers {
             let Some(learner) = self.learners.get_mut(&link) else { break };
             learner.note_features(&packet);
             match (learner.stage, packet) {
-                (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, link, info),
+                (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(peer, link, info),
                 (LearnerStage::EpochSent, Packet::AckEpoch { zxid, .. }) => {
                     learner.stage = LearnerStage::Unsynced(zxid);
-                    self.synchronise(core);
+                    self.synchronise(peer);
                 }
                 (LearnerStage::NewLeaderSent, Packet::Ack(zxid)) if zxid == self.epoch => {
-                    core.outbox.let_learner_serve(link);
+                    peer.outbox.let_learner_serve(link);
                     learner.stage = LearnerStage::Serving;
                     let method = learner.synced_by;
                     Event::ObserverJoined { observer: learner.sid.map(|sid| sid.0) }.report();
-                    sample_syncs(&self.learners, core, method);
-                    self.report_status(core);
+                    sample_syncs(&self.learners, peer, method);
+                    self.report_status(peer);
                 }
                 (LearnerStage::Serving, Packet::Revalidate { session, timeout }) => {
-                    core.config.metrics.count(Counter::revalidate_count, 1);
+                    peer.config.metrics.count(Counter::revalidate_count, 1);
                     // The client is there now. Requests that it has sent elsewhere come too late.
                     self.locations.insert(session, Some(link));
                     wanted.push((session, timeout));
                 }
-                (LearnerStage::Serving, packet) => self.request(core, now, link, packet),
+                (LearnerStage::Serving, packet) => self.request(peer, now, link, packet),
                 (_, packet) => {
                     let reason = format!("it sent an unexpected packet: {packet:?}");
-                    self.close(core, link, &reason);
+                    self.close(peer, link, &reason);
                 }
             }
         }
@@ -174,91 +176,91 @@ impl Observers {
     }
 
     /// OBSERVERINFO: an observer has said who it is. The epoch is the leader's, and has begun.
-    fn greet(&mut self, core: &mut Core, link: LinkId, info: LearnerInfo) {
+    fn greet(&mut self, peer: &mut PeerState, link: LinkId, info: LearnerInfo) {
         if !info.observer {
-            self.close(core, link, "it is not an observer, and followers must connect to the leader");
+            self.close(peer, link, "it is not an observer, and followers must connect to the leader");
             return;
         }
-        if let Some(reason) = too_new(info, core) {
-            self.close(core, link, &reason);
+        if let Some(reason) = too_new(info, peer) {
+            self.close(peer, link, &reason);
             return;
         }
         let Some(learner) = self.learners.get(&link) else { return };
-        let sid = learner.accepted_id(sid_of(info), core.membership());
+        let sid = learner.accepted_id(sid_of(info), peer.membership());
         if let Some(earlier) = earlier_connection(&self.learners, link, sid) {
-            self.close(core, earlier, "the same server has connected again");
+            self.close(peer, earlier, "the same server has connected again");
         }
         let Some(learner) = self.learners.get_mut(&link) else { return };
         info!(observer = sid.map(|sid| sid.0), "an observer has connected");
-        learner.introduce(info, core.membership());
+        learner.introduce(info, peer.membership());
         learner.stage = LearnerStage::EpochSent;
         if let Some(sid) = sid
             && !info.features.has_leases()
             && self.leader.tracks_unleased()
         {
             // The leader does not see this observer, and has to delay the expiry of sessions for it (C7).
-            core.outbox.send_to_leader(&Packet::Unleased(vec![(sid, u64::MAX)]));
+            peer.outbox.send_to_leader(&Packet::Unleased(vec![(sid, u64::MAX)]));
         }
-        let epochs = if info.features.is_zkd() { Some(core.provenance.record.epochs.clone()) } else { None };
-        let configurations = vec![core.membership().of_leader().clone()];
+        let epochs = if info.features.is_zkd() { Some(peer.provenance.record.epochs.clone()) } else { None };
+        let configurations = vec![peer.membership().of_leader().clone()];
         let features = self.leader.min(PeerFeatures::V0_2);
-        core.outbox.send_to_learner(link, &Packet::LeaderInfo { zxid: self.epoch, features, epochs, configurations });
+        peer.outbox.send_to_learner(link, &Packet::LeaderInfo { zxid: self.epoch, features, epochs, configurations });
     }
 
     /// Synchronises the observers that wait for it, as far as that is possible now.
-    fn synchronise(&mut self, core: &mut Core) {
-        self.pass_on(core, None);
-        let rejected = synchronise_waiting(&mut self.learners, core, self.epoch);
-        self.reject(core, rejected);
+    fn synchronise(&mut self, peer: &mut PeerState) {
+        self.pass_on(peer, None);
+        let rejected = synchronise_waiting(&mut self.learners, peer, self.epoch);
+        self.reject(peer, rejected);
     }
 
     /// Txns were applied, and these sessions have ended.
-    pub(super) fn applied(&mut self, core: &mut Core, ended: &[SessionId]) {
+    pub(super) fn applied(&mut self, peer: &mut PeerState, ended: &[SessionId]) {
         for session in ended {
             self.session_is_gone(*session);
         }
         if self.learners.values().any(LearnerHandler::awaits_sync) {
-            self.synchronise(core);
+            self.synchronise(peer);
         }
     }
 
     /// The log on disk was read for an observer.
-    pub(crate) fn log_read(&mut self, core: &mut Core, link: LinkId, txns: Option<Vec<LoggedTxn>>) {
-        self.pass_on(core, None);
-        let rejected = log_read(&mut self.learners, core, link, txns, self.epoch);
-        self.reject(core, rejected);
+    pub(crate) fn log_read(&mut self, peer: &mut PeerState, link: LinkId, txns: Option<Vec<LoggedTxn>>) {
+        self.pass_on(peer, None);
+        let rejected = log_read(&mut self.learners, peer, link, txns, self.epoch);
+        self.reject(peer, rejected);
     }
 
     /// The leader has answered the heartbeat that this server sent at `sent_at`.
-    pub(super) fn answer_heartbeats(&mut self, core: &mut Core, sent_at: Instant) {
+    pub(super) fn answer_heartbeats(&mut self, peer: &mut PeerState, sent_at: Instant) {
         while let Some(heartbeat) = self.heartbeats.pop_front_if(|heartbeat| heartbeat.arrived_at < sent_at) {
-            core.outbox.send_to_learner(heartbeat.link, &heartbeat.packet);
+            peer.outbox.send_to_learner(heartbeat.link, &heartbeat.packet);
         }
     }
 
     /// Passes on the leader's CARDS.
-    pub(super) fn send_cards(&self, core: &mut Core, cards: &Packet) {
-        send_cards(&self.learners, &mut core.outbox, cards);
+    pub(super) fn send_cards(&self, peer: &mut PeerState, cards: &Packet) {
+        send_cards(&self.learners, &mut peer.outbox, cards);
     }
 
     /// Passes on the leader's response to an observer.
-    pub(super) fn send_to(&self, core: &mut Core, sid: Sid, packet: &Packet) {
+    pub(super) fn send_to(&self, peer: &mut PeerState, sid: Sid, packet: &Packet) {
         if let Some(learner) = self.learners.values().find(|learner| learner.sid == Some(sid) && learner.is_serving()) {
-            core.outbox.send_to_learner(learner.link, packet);
+            peer.outbox.send_to_learner(learner.link, packet);
         }
     }
 
     /// Requests that an observer sends on behalf of its clients.
-    fn request(&mut self, core: &mut Core, now: Now, link: LinkId, packet: Packet) {
+    fn request(&mut self, peer: &mut PeerState, now: Now, link: LinkId, packet: Packet) {
         match packet {
-            Packet::Request(_) if core.stopping => {}
-            Packet::Request(request) => self.forward(core, link, request),
+            Packet::Request(_) if peer.stopping => {}
+            Packet::Request(request) => self.forward(peer, link, request),
             Packet::Heartbeat(_) if self.leader.has_leases() => {
                 self.heartbeats.push_back(PendingHeartbeat { link, arrived_at: now.instant, packet });
             }
-            Packet::LastWrites => core.outbox.send_to_learner(link, &packet),
+            Packet::LastWrites => peer.outbox.send_to_learner(link, &packet),
             Packet::Cards(_) | Packet::Move(MoveMessage::Request(_)) if self.leader.has_cards() => {
-                core.outbox.send_to_leader(&packet)
+                peer.outbox.send_to_leader(&packet)
             }
             Packet::Pong { sessions, .. } => self.heard.extend(sessions),
             other => debug!(?link, ?other, "ignored"),
@@ -266,36 +268,36 @@ impl Observers {
     }
 
     /// Forwards a request of an observer's client to the leader.
-    fn forward(&mut self, core: &mut Core, link: LinkId, request: LearnerRequest) {
+    fn forward(&mut self, peer: &mut PeerState, link: LinkId, request: LearnerRequest) {
         let request = match request.op {
             OpCode::SYNC => {
                 // An observer that resumes its clients relies on the leader knowing of them when the sync is answered.
                 if !self.heard.is_empty() {
-                    core.outbox.report_sessions(core.log.last, self.take_active_sessions().into_iter().collect());
+                    peer.outbox.report_sessions(peer.log.last, self.take_active_sessions().into_iter().collect());
                 }
-                core.clients.forwarded.push_relayed(link);
+                peer.clients.forwarded.push_relayed(link);
                 request
             }
             // A client may end its session at any server where it was.
-            op if op != OpCode::CLOSE_SESSION && self.has_moved(core, request.session, Some(link)) => {
+            op if op != OpCode::CLOSE_SESSION && self.has_moved(peer, request.session, Some(link)) => {
                 // The client may be there after all, if its other connection was an abandoned one that was read late. Then it
                 // has to reconnect, and of all errors only SessionMoved makes it do that.
                 if !self.leader.logs_moved_writes() {
-                    return self.close(core, link, "it sent a late write of a client that now writes elsewhere");
+                    return self.close(peer, link, "it sent a late write of a client that now writes elsewhere");
                 }
                 // The observer waits for a txn, which only the leader can make.
                 LearnerRequest { op: OpCode::ERROR, ..LearnerRequest::failing(request.session, request.cxid) }
             }
             _ => request,
         };
-        core.outbox.send_to_leader(&Packet::Request(request));
+        peer.outbox.send_to_leader(&Packet::Request(request));
     }
 
     /// Whether a session's client is at another server now. If its place is unknown, it is where its first write comes from.
     /// `from` is the observer that has sent a write, or `None` for this server's own client.
-    pub(super) fn has_moved(&mut self, core: &Core, session: SessionId, from: Option<LinkId>) -> bool {
+    pub(super) fn has_moved(&mut self, peer: &PeerState, session: SessionId, from: Option<LinkId>) -> bool {
         // The leader lets a session move as soon as its creation is proposed.
-        if !self.locations.contains_key(&session) && !core.database.read().sessions().contains_key(&session) {
+        if !self.locations.contains_key(&session) && !peer.database.read().sessions().contains_key(&session) {
             return false;
         }
         *self.locations.entry(session).or_insert(from) != from
@@ -312,11 +314,11 @@ impl Observers {
     }
 
     /// The leader says whether a session may go on at an observer.
-    pub(super) fn revalidated(&mut self, core: &mut Core, link: LinkId, session: SessionId, valid: bool) {
+    pub(super) fn revalidated(&mut self, peer: &mut PeerState, link: LinkId, session: SessionId, valid: bool) {
         if !valid {
             self.session_is_gone(session);
         }
-        core.outbox.send_to_learner(link, &Packet::Revalidated { session, valid });
+        peer.outbox.send_to_learner(link, &Packet::Revalidated { session, valid });
     }
 
     /// Takes the sessions of which observers have heard since the last call.
@@ -325,13 +327,13 @@ impl Observers {
     }
 
     /// Sends observers the newly committed txns, before they are applied. `activation` is a reconfiguration among them.
-    pub(super) fn pass_on(&mut self, core: &mut Core, activation: Option<Activation>) {
+    pub(super) fn pass_on(&mut self, peer: &mut PeerState, activation: Option<Activation>) {
         let passed_on = self.passed_on;
-        let committed = core.log.committed;
+        let committed = peer.log.committed;
         if self.learners.is_empty() || committed <= passed_on {
             return;
         }
-        let txns = core.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= passed_on);
+        let txns = peer.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= passed_on);
         for (zxid, txn) in txns.take_while(|(zxid, _)| *zxid <= committed) {
             let txn = txn.clone();
             let packet = match activation {
@@ -341,27 +343,27 @@ impl Observers {
                 Some(_) | None => Packet::Inform { zxid, txn },
             };
             for learner in self.learners.values().filter(|learner| learner.is_forwarded_to()) {
-                core.outbox.send_to_learner(learner.link, &packet);
+                peer.outbox.send_to_learner(learner.link, &packet);
             }
             self.passed_on = zxid;
         }
     }
 
-    pub(super) fn tick(&mut self, core: &mut Core, now: Now) {
+    pub(super) fn tick(&mut self, peer: &mut PeerState, now: Now) {
         if now.instant < self.ping_at {
             return;
         }
-        self.ping_at = now.instant + core.heartbeat_interval();
+        self.ping_at = now.instant + peer.heartbeat_interval();
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {
-            if let Some(reason) = learner.why_late(core, now.instant) {
+            if let Some(reason) = learner.why_late(peer, now.instant) {
                 late.push(Rejected { link: *link, reason });
             }
             if learner.is_forwarded_to() {
-                core.outbox.send_to_learner(*link, &Packet::Ping(self.passed_on));
+                peer.outbox.send_to_learner(*link, &Packet::Ping(self.passed_on));
             }
         }
-        self.reject(core, late);
+        self.reject(peer, late);
     }
 
     /// When [`Observers::tick`] is due.

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tracing::{debug, warn};
 
 use super::digest_doubt::{DigestDoubt, digest_message};
 use super::observers::{Activation, Observers};
@@ -13,9 +14,9 @@ use super::{Learner, LearnerPhase};
 use crate::database::pipeline::{ClientConnection, Origin, SessionRequest, SyncOutcome, WriteRequest};
 use crate::database::storage::log_files::follows;
 use crate::metrics::{AdvancedSummary, Counter, Metrics, SampleBatch};
-use crate::replication::peer::clients::Clients;
-use crate::replication::peer::core::{CardSource, Core, Upstream, txn_age};
+use crate::replication::peer::learner_clients::Clients;
 use crate::replication::peer::leave::{Leave, Outcome};
+use crate::replication::peer::state::{CardSource, PeerState, Upstream, txn_age};
 use crate::replication::zab::{LearnerRequest, MoveMessage, Packet, PeerFeatures};
 use crate::time::{Instant, Now};
 use crate::wire::ids::{Epoch, SessionId, Zxid};
@@ -46,7 +47,7 @@ pub(super) struct Serving {
 
 impl Serving {
     /// Begins to serve in `epoch`, as the last phase of `learner`.
-    pub(super) fn begin(core: &mut Core, now: Now, epoch: Epoch, learner: &Learner) -> Self {
+    pub(super) fn begin(peer: &mut PeerState, now: Now, epoch: Epoch, learner: &Learner) -> Self {
         let leader = learner.features;
         let upstream = if !leader.has_leases() {
             Upstream::WithoutLeases { reached_at: now.instant }
@@ -56,11 +57,11 @@ impl Serving {
             Upstream::ObserverMaster
         };
         // With leases, no activity is confirmed yet. Without them, none needs to be.
-        core.database.read().confirm(if leader.has_leases() { Some(Instant::ORIGIN) } else { None });
-        core.fit_data_limit_to_tree();
+        peer.database.read().confirm(if leader.has_leases() { Some(Instant::ORIGIN) } else { None });
+        peer.fit_data_limit_to_tree();
         if leader.has_cards() {
-            for packet in [core.data_limits(), core.known_cards()].iter().flatten() {
-                core.outbox.send_to_leader(packet);
+            for packet in [peer.data_limits(), peer.known_cards()].iter().flatten() {
+                peer.outbox.send_to_leader(packet);
             }
         }
         Self {
@@ -68,13 +69,13 @@ impl Serving {
             acknowledges: !learner.is_observer,
             pending: VecDeque::new(),
             leader_flushed: Zxid::ZERO,
-            clients: Clients::new(core, upstream),
+            clients: Clients::new(peer, upstream),
             observers: None,
             leader,
             barrier_sent_at: None,
             last_expiry: Zxid::ZERO,
-            digest_doubt: DigestDoubt::new(core, upstream),
-            heartbeat_at: now.instant + core.heartbeat_interval(),
+            digest_doubt: DigestDoubt::new(peer, upstream),
+            heartbeat_at: now.instant + peer.heartbeat_interval(),
         }
     }
 
@@ -84,24 +85,24 @@ impl Serving {
     }
 
     /// Logs a proposal.
-    pub(super) fn log(&mut self, core: &mut Core, zxid: Zxid, txn: Bytes) {
-        core.append(zxid, txn, Origin::NoClientRecorded);
+    pub(super) fn log(&mut self, peer: &mut PeerState, zxid: Zxid, txn: Bytes) {
+        peer.append(zxid, txn, Origin::NoClientRecorded);
         self.pending.push_back(zxid);
         if self.acknowledges {
-            core.outbox.ack_when_synced(zxid);
+            peer.outbox.ack_when_synced(zxid);
         }
     }
 
     /// No COMMIT will come for what is committed already.
-    pub(super) fn forget_committed(&mut self, core: &Core) {
-        self.pending.retain(|zxid| *zxid > core.log.committed);
+    pub(super) fn forget_committed(&mut self, peer: &PeerState) {
+        self.pending.retain(|zxid| *zxid > peer.log.committed);
     }
 
-    fn commit(&mut self, core: &mut Core, zxid: Zxid) -> Outcome {
+    fn commit(&mut self, peer: &mut PeerState, zxid: Zxid) -> Outcome {
         match self.pending.front() {
             Some(first) if *first == zxid => {
                 self.pending.pop_front();
-                core.commit(zxid);
+                peer.commit(zxid);
             }
             Some(first) => {
                 return Err(Leave::because(format!("the leader committed {zxid}, but the next proposal is {first}")));
@@ -112,126 +113,126 @@ impl Serving {
     }
 
     /// INFORM: an observer gets a txn together with its commit.
-    fn inform(&mut self, core: &mut Core, zxid: Zxid, txn: Bytes) -> Outcome {
-        self.check_order(core, zxid)?;
-        check_txn(core, &txn, zxid)?;
-        core.append(zxid, txn, Origin::NoClientRecorded);
-        core.commit(zxid);
+    fn inform(&mut self, peer: &mut PeerState, zxid: Zxid, txn: Bytes) -> Outcome {
+        self.check_order(peer, zxid)?;
+        check_txn(peer, &txn, zxid)?;
+        peer.append(zxid, txn, Origin::NoClientRecorded);
+        peer.commit(zxid);
         Ok(())
     }
 
     /// Proposals have to come in the order of their zxids, and without gaps.
-    fn check_order(&self, core: &Core, zxid: Zxid) -> Outcome {
-        if zxid <= core.log.last {
-            return Err(Leave::because(format!("the leader proposed {zxid} after {}", core.log.last)));
+    fn check_order(&self, peer: &PeerState, zxid: Zxid) -> Outcome {
+        if zxid <= peer.log.last {
+            return Err(Leave::because(format!("the leader proposed {zxid} after {}", peer.log.last)));
         }
-        if !follows(core.log.last.max(self.epoch_start()), zxid) {
+        if !follows(peer.log.last.max(self.epoch_start()), zxid) {
             return Err(Leave::because(format!(
                 "the leader proposed {zxid} after {}: transactions between them are missing",
-                core.log.last
+                peer.log.last
             )));
         }
         Ok(())
     }
 
     /// Applies what is committed, and sends the responses to clients.
-    pub(super) fn apply(&mut self, core: &mut Core, now: Now) {
+    pub(super) fn apply(&mut self, peer: &mut PeerState, now: Now) {
         // A txn that the leader and this follower have flushed is committed (P1). An observer master waits for COMMIT all the same:
         // an observer that got ahead of the leader could not move to it.
-        let on_both = self.leader_flushed.min(core.log.durable.zxid());
-        if on_both > core.log.committed && self.observers.is_none() {
-            core.commit(on_both);
+        let on_both = self.leader_flushed.min(peer.log.durable.zxid());
+        if on_both > peer.log.committed && self.observers.is_none() {
+            peer.commit(on_both);
         }
-        self.pass_on(core, None);
+        self.pass_on(peer, None);
         let latencies = [AdvancedSummary::propagation_latency, AdvancedSummary::commit_propagation_latency];
-        let applied = core.apply(now, core.log.committed, &latencies);
-        self.clients.ended(core, &applied.ended);
+        let applied = peer.apply(now, peer.log.committed, &latencies);
+        self.clients.ended(peer, &applied.ended);
         if let Some(observers) = &mut self.observers {
-            observers.applied(core, &applied.ended);
+            observers.applied(peer, &applied.ended);
         }
     }
 
     /// Tells the observers that learn from this server what is committed, before it is applied.
-    fn pass_on(&mut self, core: &mut Core, activation: Option<Activation>) {
+    fn pass_on(&mut self, peer: &mut PeerState, activation: Option<Activation>) {
         if let Some(observers) = &mut self.observers {
-            observers.pass_on(core, activation);
+            observers.pass_on(peer, activation);
         }
     }
 
     /// Tells the leader that this server is there, and which sessions it has heard of.
-    fn send_pong(&mut self, core: &mut Core, now: Now, zxid: Zxid) {
-        self.heartbeat_at = now.instant + core.heartbeat_interval();
-        self.digest_doubt.tick(core, now);
-        let mut sessions = self.clients.take_active_sessions(core, now);
+    fn send_pong(&mut self, peer: &mut PeerState, now: Now, zxid: Zxid) {
+        self.heartbeat_at = now.instant + peer.heartbeat_interval();
+        self.digest_doubt.tick(peer, now);
+        let mut sessions = self.clients.take_active_sessions(peer, now);
         if let Some(observers) = &mut self.observers {
             sessions.extend(observers.take_active_sessions());
         }
-        core.outbox.report_sessions(zxid, sessions);
+        peer.outbox.report_sessions(zxid, sessions);
         if self.leader.has_leases() {
-            core.outbox.send_to_leader(&Packet::Heartbeat(now.instant.as_millis()));
-            core.abort_if_lease_ends(now);
+            peer.outbox.send_to_leader(&Packet::Heartbeat(now.instant.as_millis()));
+            peer.abort_if_lease_ends(now);
         }
     }
 
     /// The leader has answered the heartbeat of `sent_at`, so it knows of all activity before that.
-    fn heartbeat_answered(&mut self, core: &mut Core, now: Now, sent_at: Instant) {
+    fn heartbeat_answered(&mut self, peer: &mut PeerState, now: Now, sent_at: Instant) {
         // Sessions that the leader had expired by then must not get a new lease.
-        self.apply(core, now);
+        self.apply(peer, now);
         let sent_at = sent_at.min(now.instant);
-        core.detector.note_round_trip(sent_at, now, &core.pauses);
-        core.database.read().confirm(Some(sent_at));
-        if self.last_expiry <= core.log.committed
+        peer.detector.note_round_trip(sent_at, now, &peer.pauses);
+        peer.database.read().confirm(Some(sent_at));
+        if self.last_expiry <= peer.log.committed
             && let Some(observers) = &mut self.observers
         {
-            observers.answer_heartbeats(core, sent_at);
+            observers.answer_heartbeats(peer, sent_at);
         }
     }
 
     /// Forwards writes of this server's clients.
-    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) {
-        core.outbox.expect_requests(&requests);
+    pub(super) fn writes(&mut self, peer: &mut PeerState, now: Now, requests: Vec<WriteRequest>) {
+        peer.outbox.expect_requests(&requests);
         for request in requests {
-            if core.stopping || self.has_moved_to_observer(core, &request) {
-                core.outbox.drop_request(&request.connection);
+            if peer.stopping || self.has_moved_to_observer(peer, &request) {
+                peer.outbox.drop_request(&request.connection);
             } else {
-                self.clients.write(core, now, request);
+                self.clients.write(peer, now, request);
             }
         }
     }
 
-    fn has_moved_to_observer(&mut self, core: &Core, request: &WriteRequest) -> bool {
+    fn has_moved_to_observer(&mut self, peer: &PeerState, request: &WriteRequest) -> bool {
         let Some(observers) = &mut self.observers else { return false };
-        observers.has_moved(core, request.session, None)
+        observers.has_moved(peer, request.session, None)
     }
 
     /// Sends a sync for the held clients. Its response follows every txn that their earlier requests have caused, and confirms
     /// their sessions as a heartbeat does (rule C3 of docs/replication.md).
-    pub(super) fn begin_resumption(&mut self, core: &mut Core, now: Now) {
-        self.clients.take_held(core);
-        if !core.clients.held.is_empty() {
-            let sessions = self.clients.take_active_sessions(core, now);
-            core.outbox.report_sessions(core.log.last, sessions);
-            core.outbox.send_to_leader(&Packet::Request(LearnerRequest::barrier()));
+    pub(super) fn begin_resumption(&mut self, peer: &mut PeerState, now: Now) {
+        self.clients.take_held(peer);
+        if !peer.clients.held.is_empty() {
+            let sessions = self.clients.take_active_sessions(peer, now);
+            peer.outbox.report_sessions(peer.log.last, sessions);
+            peer.outbox.send_to_leader(&Packet::Request(LearnerRequest::barrier()));
             self.barrier_sent_at = Some(now.instant);
         }
     }
 
     /// The leader has responded to the oldest SYNC.
-    fn synced(&mut self, core: &mut Core, now: Now) -> Outcome {
+    fn synced(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
         if let Some(sent_at) = self.barrier_sent_at.take() {
-            let confirmed_at = core.database.read().confirmed_at().map(|confirmed| confirmed.max(sent_at));
-            core.database.read().confirm(confirmed_at);
-            let writes = core.resume_clients(now);
-            self.writes(core, now, writes);
+            let confirmed_at = peer.database.read().confirmed_at().map(|confirmed| confirmed.max(sent_at));
+            peer.database.read().confirm(confirmed_at);
+            let writes = peer.resume_clients(now);
+            self.writes(peer, now, writes);
             return Ok(());
         }
-        let synced = core.clients.forwarded.synced(&core.database.read(), now, &mut core.outbox.wake);
+        let synced = peer.clients.forwarded.synced(&peer.database.read(), now, &mut peer.outbox.wake);
         match synced {
             SyncOutcome::Answered => {}
-            SyncOutcome::Relayed(link) => core.outbox.send_to_learner(link, &Packet::Sync),
-            SyncOutcome::Probe(sent_at) => self.clients.probe_answered(core, now, sent_at),
+            SyncOutcome::Relayed(link) => peer.outbox.send_to_learner(link, &Packet::Sync),
+            SyncOutcome::Probe(sent_at) => self.clients.probe_answered(peer, now, sent_at),
             SyncOutcome::OutOfTurn => {
-                let oldest = core.clients.forwarded.oldest();
+                let oldest = peer.clients.forwarded.oldest();
                 return Err(Leave::because(format!("the leader responded to a sync out of order: {oldest} is older")));
             }
         }
@@ -239,10 +240,10 @@ impl Serving {
     }
 
     /// The leader says whether a session may go on here, or at an observer that learns from this server.
-    fn revalidated(&mut self, core: &mut Core, now: Now, session: SessionId, valid: bool) {
-        let observer = self.clients.revalidated(core, now, session, valid);
+    fn revalidated(&mut self, peer: &mut PeerState, now: Now, session: SessionId, valid: bool) {
+        let observer = self.clients.revalidated(peer, now, session, valid);
         match (&mut self.observers, observer) {
-            (Some(observers), Some(link)) => observers.revalidated(core, link, session, valid),
+            (Some(observers), Some(link)) => observers.revalidated(peer, link, session, valid),
             (Some(observers), None) if !valid => observers.session_is_gone(session),
             (Some(_) | None, _) => {}
         }
@@ -251,24 +252,24 @@ impl Serving {
     /// A client asks for a session.
     pub(super) fn connect(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
     ) {
-        let asks_leader = self.clients.connect(core, now, connection, request);
+        let asks_leader = self.clients.connect(peer, now, connection, request);
         if asks_leader && let Some(observers) = &mut self.observers {
             observers.session_is_here(request.session);
         }
     }
 
-    pub(super) fn tick(&mut self, core: &mut Core, now: Now) {
-        self.clients.tick(core, now);
+    pub(super) fn tick(&mut self, peer: &mut PeerState, now: Now) {
+        self.clients.tick(peer, now);
         if let Some(observers) = &mut self.observers {
-            observers.tick(core, now);
+            observers.tick(peer, now);
         }
         if self.sends_heartbeats() && now.instant >= self.heartbeat_at {
-            self.send_pong(core, now, core.log.last);
+            self.send_pong(peer, now, peer.log.last);
         }
     }
 
@@ -278,10 +279,10 @@ impl Serving {
     }
 
     /// When [`Serving::tick`] is due.
-    pub(super) fn next_deadline(&self, core: &Core) -> Option<Instant> {
+    pub(super) fn next_deadline(&self, peer: &PeerState) -> Option<Instant> {
         let observers = self.observers.as_ref().and_then(Observers::next_deadline);
         let heartbeat = if self.sends_heartbeats() { Some(self.heartbeat_at) } else { None };
-        [observers, self.clients.next_deadline(core), heartbeat].into_iter().flatten().min()
+        [observers, self.clients.next_deadline(peer), heartbeat].into_iter().flatten().min()
     }
 }
 
@@ -315,7 +316,7 @@ impl Learner {
     /// Handles a packet after UPTODATE.
     pub(super) fn serve_packet(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         packet: Packet,
         received: &mut ReceivedPackets<'_>,
@@ -327,53 +328,53 @@ impl Learner {
                 if let Some(age) = txn_age(now, &txn) {
                     received.ages.add(age.0);
                 }
-                serving.check_order(core, zxid)?;
-                check_txn(core, &txn, zxid)?;
-                serving.log(core, zxid, txn);
+                serving.check_order(peer, zxid)?;
+                check_txn(peer, &txn, zxid)?;
+                serving.log(peer, zxid, txn);
             }
             Packet::Flushed(zxid) => serving.leader_flushed = zxid,
-            Packet::DataLimits(limits) => core.learn_data_limits(&limits, |_| true),
+            Packet::DataLimits(limits) => peer.learn_data_limits(&limits, |_| true),
             Packet::Commit(zxid) => {
                 received.commits += 1;
-                serving.commit(core, zxid)?;
+                serving.commit(peer, zxid)?;
             }
             Packet::CommitAndActivate { zxid, designated } => {
-                serving.commit(core, zxid)?;
-                serving.pass_on(core, Some(Activation { reconfig: zxid, designated }));
-                serving.apply(core, now);
-                self.stay(core, designated)?;
+                serving.commit(peer, zxid)?;
+                serving.pass_on(peer, Some(Activation { reconfig: zxid, designated }));
+                serving.apply(peer, now);
+                self.stay(peer, designated)?;
             }
             Packet::Inform { zxid, txn } => {
                 received.commits += 1;
-                serving.inform(core, zxid, txn)?;
+                serving.inform(peer, zxid, txn)?;
             }
             Packet::InformAndActivate { zxid, designated, txn } => {
-                serving.inform(core, zxid, txn)?;
-                serving.apply(core, now);
-                self.stay(core, designated)?;
+                serving.inform(peer, zxid, txn)?;
+                serving.apply(peer, now);
+                self.stay(peer, designated)?;
             }
             // Finding the active sessions takes time, and every batch of syncs may cause a PING.
-            Packet::Ping(zxid) if serving.leader.has_leases() => core.outbox.report_sessions(zxid, Vec::new()),
+            Packet::Ping(zxid) if serving.leader.has_leases() => peer.outbox.report_sessions(zxid, Vec::new()),
             Packet::Ping(zxid) => {
-                serving.send_pong(core, now, zxid);
-                serving.clients.probe(core, now);
+                serving.send_pong(peer, now, zxid);
+                serving.clients.probe(peer, now);
             }
-            Packet::Heartbeat(sent) => serving.heartbeat_answered(core, now, Instant::from_millis(sent)),
+            Packet::Heartbeat(sent) => serving.heartbeat_answered(peer, now, Instant::from_millis(sent)),
             Packet::Expiring(zxid, session) => {
                 serving.last_expiry = serving.last_expiry.max(zxid);
-                serving.clients.close_old(core, session);
+                serving.clients.close_old(peer, session);
             }
-            Packet::Unheard(sessions) => core.detector.note_unheard(now, &sessions),
+            Packet::Unheard(sessions) => peer.detector.note_unheard(now, &sessions),
             Packet::Sync => {
                 // The client that asked has to see everything that was committed before.
-                serving.apply(core, now);
-                serving.synced(core, now)?;
+                serving.apply(peer, now);
+                serving.synced(peer, now)?;
             }
             Packet::Digest(message) => {
-                serving.apply(core, now);
-                digest_message(core, now, message)?;
+                serving.apply(peer, now);
+                digest_message(peer, now, message)?;
             }
-            Packet::Revalidated { session, valid } => serving.revalidated(core, now, session, valid),
+            Packet::Revalidated { session, valid } => serving.revalidated(peer, now, session, valid),
             Packet::HandOver { successor, stays: true } => {
                 return Err(Leave::to(successor, None, "the leader hands over to"));
             }
@@ -381,17 +382,17 @@ impl Learner {
                 return Err(Leave::to(successor, Some(self.leader), "the leader is shutting down and hands over to"));
             }
             Packet::Cards(ref cards) => {
-                core.learn_cards(cards, CardSource::Leader);
+                peer.learn_cards(cards, CardSource::Leader);
                 if let Some(observers) = &serving.observers {
-                    observers.send_cards(core, &packet);
+                    observers.send_cards(peer, &packet);
                 }
             }
-            Packet::Move(MoveMessage::Verdict(request, successor)) if request.asker == core.me() => {
-                core.report_verdict(request, successor);
+            Packet::Move(MoveMessage::Verdict(request, successor)) if request.asker == peer.me() => {
+                peer.report_verdict(request, successor);
             }
             Packet::Move(MoveMessage::Verdict(request, _)) => {
                 if let Some(observers) = &serving.observers {
-                    observers.send_to(core, request.asker, &packet);
+                    observers.send_to(peer, request.asker, &packet);
                 }
             }
             other => debug!(?other, "ignored"),

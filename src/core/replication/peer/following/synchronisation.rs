@@ -16,9 +16,9 @@ use crate::database::storage::epochs::EpochFile;
 use crate::database::storage::log_files::follows;
 use crate::events::Event;
 use crate::replication::peer::Output;
-use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::role_status::{Mode, RoleStatus};
+use crate::replication::peer::state::PeerState;
 use crate::replication::zab::{Ensemble, EpochHistory, EpochStart, HistoryState, LoggedTxn, Packet, reconfiguration};
 use crate::time::Now;
 use crate::wire::ids::{Epoch, Sid, Zxid};
@@ -80,37 +80,37 @@ impl Synchronisation {
     }
 
     /// DIFF: begins after this server's last txn.
-    pub(super) fn continue_log(core: &mut Core, epoch: LeaderEpoch) -> Self {
-        let synchronisation = Self::begin(epoch, core.log.last.max(Zxid::ZERO));
-        synchronisation.record_leader(core);
+    pub(super) fn continue_log(peer: &mut PeerState, epoch: LeaderEpoch) -> Self {
+        let synchronisation = Self::begin(epoch, peer.log.last.max(Zxid::ZERO));
+        synchronisation.record_leader(peer);
         synchronisation
     }
 
     /// Before anything of the leader's history reaches this server's disk, records the quorums that go with that history: after
     /// a crash this server could be elected with it.
-    pub(super) fn record_leader(&self, core: &mut Core) {
-        let mut epochs = core.provenance.record.epochs.clone();
+    pub(super) fn record_leader(&self, peer: &mut PeerState) {
+        let mut epochs = peer.provenance.record.epochs.clone();
         match &self.epoch.history {
             // After a crash the disk has either history, so the marks of neither may vouch for it.
-            _ if core.provenance.state == HistoryState::Replaceable => epochs = EpochHistory::default(),
+            _ if peer.provenance.state == HistoryState::Replaceable => epochs = EpochHistory::default(),
             // Whatever part of the history arrives before a crash, its txns then have their marks.
-            Some(of_leader) if core.log.last <= Zxid::ZERO || of_leader.continues(&epochs, core.log.last) => {
+            Some(of_leader) if peer.log.last <= Zxid::ZERO || of_leader.continues(&epochs, peer.log.last) => {
                 epochs.clone_from(of_leader);
             }
             Some(of_leader) => epochs.keep_common(of_leader),
             // An epoch without txns may never have been established, and then is not in this leader's history.
-            None => epochs.truncate(core.log.last.epoch()),
+            None => epochs.truncate(peer.log.last.epoch()),
         }
-        core.require_of_leader(&self.epoch.configurations);
-        core.write_record(epochs, self.configurations(core));
+        peer.require_of_leader(&self.epoch.configurations);
+        peer.write_record(epochs, self.configurations(peer));
     }
 
     /// The configurations of which the leader requires a quorum. If it does not tell them all, the earlier ones are kept.
-    fn configurations(&self, core: &Core) -> Vec<Ensemble> {
+    fn configurations(&self, peer: &PeerState) -> Vec<Ensemble> {
         if !self.epoch.configurations.is_empty() {
             return self.epoch.configurations.clone();
         }
-        let earlier = &core.provenance.record.configurations;
+        let earlier = &peer.provenance.record.configurations;
         let mut configurations = earlier.clone();
         if let Some(members) = &self.leader_members
             && !earlier.iter().any(|known| known.same_quorums(members))
@@ -136,80 +136,80 @@ impl Synchronisation {
     }
 
     /// Logs the history that the epoch begins with. Once it is synced, the epoch is written to disk.
-    fn log_history(&mut self, core: &mut Core, now: Now) {
-        if self.step != SyncStep::Logging || core.snapshots.is_installing() {
+    fn log_history(&mut self, peer: &mut PeerState, now: Now) {
+        if self.step != SyncStep::Logging || peer.snapshots.is_installing() {
             return;
         }
         let committed = self.committed_at_new_leader;
-        let own_last = core.log.last;
-        let mismatches_before = core.database.read().digests().mismatches;
+        let own_last = peer.log.last;
+        let mismatches_before = peer.database.read().digests().mismatches;
         while let Some((zxid, txn)) = self.received.pop_front_if(|(zxid, _)| *zxid <= committed) {
-            core.append(zxid, txn, Origin::NoClientRecorded);
+            peer.append(zxid, txn, Origin::NoClientRecorded);
         }
-        let _no_role_has_sessions = core.apply(now, committed, &[]);
+        let _no_role_has_sessions = peer.apply(now, committed, &[]);
         // Digests show if a DIFF has continued another history, or has brought a txn that Apache had discarded. If the marks rule
         // that out, a tree is wrong. That is left to rule R5, because it may be the leader's.
-        let own_epochs = &core.provenance.record.epochs;
+        let own_epochs = &peer.provenance.record.epochs;
         let is_same_history = self.epoch.history.as_ref().is_some_and(|leader| leader.agrees_at(own_last, own_epochs));
-        let is_unproven_diff = !is_same_history && !self.is_by_snapshot && core.log.last > own_last;
-        if is_unproven_diff && core.database.read().digests().mismatches > mismatches_before {
+        let is_unproven_diff = !is_same_history && !self.is_by_snapshot && peer.log.last > own_last;
+        if is_unproven_diff && peer.database.read().digests().mismatches > mismatches_before {
             self.is_undoing = true;
-            core.unload_large_tree();
-            core.disk_work(Output::Truncate(own_last));
+            peer.unload_large_tree();
+            peer.disk_work(Output::Truncate(own_last));
             return;
         }
-        if !core.is_log_synced() {
+        if !peer.is_log_synced() {
             return;
         }
         self.step = SyncStep::Joining;
-        core.write_record(self.epochs(core), self.configurations(core));
-        core.disk_work(Output::WriteEpoch(EpochFile::Current, self.epoch.number));
+        peer.write_record(self.epochs(peer), self.configurations(peer));
+        peer.disk_work(Output::WriteEpoch(EpochFile::Current, self.epoch.number));
     }
 
     /// The epochs of the history that this server has now. An Apache leader tells none, so only its own epoch can be added.
-    fn epochs(&self, core: &Core) -> EpochHistory {
+    fn epochs(&self, peer: &PeerState) -> EpochHistory {
         if let Some(of_leader) = &self.epoch.history {
             return of_leader.clone();
         }
-        let mut epochs = core.provenance.record.epochs.clone();
+        let mut epochs = peer.provenance.record.epochs.clone();
         let before_epoch = Zxid(self.epoch.zxid().0 - 1);
-        epochs.begin(EpochStart { epoch: self.epoch.number, after: core.log.last.min(before_epoch), mark: 0 });
+        epochs.begin(EpochStart { epoch: self.epoch.number, after: peer.log.last.min(before_epoch), mark: 0 });
         epochs
     }
 
     /// An epoch is on disk as current. If this server was waiting for that, it acknowledges NEWLEADER and returns true. The ACK
     /// is a promise that a crash must not break.
-    pub(super) fn epoch_joined(&mut self, core: &mut Core, epoch: Epoch) -> bool {
+    pub(super) fn epoch_joined(&mut self, peer: &mut PeerState, epoch: Epoch) -> bool {
         if self.step != SyncStep::Joining || epoch != self.epoch.number {
             return false;
         }
         assert!(
-            core.is_log_synced(),
+            peer.is_log_synced(),
             "acking an epoch over an unsynced log: {:?}, {}",
-            core.log.durable,
-            core.log.last
+            peer.log.durable,
+            peer.log.last
         );
         self.step = SyncStep::Joined;
-        core.provenance.state = HistoryState::Known;
-        core.outbox.send_to_leader(&Packet::Ack(self.epoch.zxid()));
+        peer.provenance.state = HistoryState::Known;
+        peer.outbox.send_to_leader(&Packet::Ack(self.epoch.zxid()));
         true
     }
 
     /// NEWLEADER brings the leader's newest configuration, with which this epoch begins. What this server knew of other members
     /// is void, like every part of its history that the leader does not have. A configuration that comes as a txn later is
     /// taken over then. Without `reconfigEnabled` this server only has to remember which configuration the leader uses.
-    fn take_members(&mut self, core: &mut Core, config: Option<&[u8]>) -> Outcome {
+    fn take_members(&mut self, peer: &mut PeerState, config: Option<&[u8]>) -> Outcome {
         let Some(config) = config.filter(|config| !config.is_empty()) else { return Ok(()) };
         match Ensemble::parse(&String::from_utf8_lossy(config)) {
-            Ok(members) if core.reconfigures() => {
+            Ok(members) if peer.reconfigures() => {
                 let begins_with = self.last.max(self.epoch.zxid());
                 let is_in_history = members.zxid() <= begins_with;
-                core.rewrite_members(if is_in_history { Some(members) } else { None });
+                peer.rewrite_members(if is_in_history { Some(members) } else { None });
                 Ok(())
             }
             Ok(members) => {
                 self.leader_members = Some(members);
-                self.record_leader(core);
+                self.record_leader(peer);
                 Ok(())
             }
             Err(error) => Err(Leave::because(format!("the leader has sent an invalid configuration: {error}"))),
@@ -219,39 +219,39 @@ impl Synchronisation {
 
 impl Learner {
     /// Goes on with the history that the epoch begins with, if this server has received it.
-    pub(super) fn log_history(&mut self, core: &mut Core, now: Now) {
+    pub(super) fn log_history(&mut self, peer: &mut PeerState, now: Now) {
         let LearnerPhase::Synchronising(synchronisation) = &mut self.phase else { return };
-        synchronisation.log_history(core, now);
+        synchronisation.log_history(peer, now);
         if synchronisation.is_undoing {
             self.phase = LearnerPhase::Truncating(std::mem::take(synchronisation));
         }
     }
 
     /// TRUNC: the leader has fewer txns than this server. A txn that is known to be committed is never removed (zab.md 12.2).
-    pub(super) fn truncate(&mut self, core: &mut Core, now: Now, zxid: Zxid) -> Outcome {
+    pub(super) fn truncate(&mut self, peer: &mut PeerState, now: Now, zxid: Zxid) -> Outcome {
         let LearnerPhase::AwaitingSync(epoch) = &mut self.phase else { return Ok(()) };
-        if core.has_committed_after(zxid) {
+        if peer.has_committed_after(zxid) {
             if epoch.history.is_some() {
-                return self.diverged(core, LeaderKind::WithEpochs);
+                return self.diverged(peer, LeaderKind::WithEpochs);
             }
             // An Apache leader may only have a gap in the part of its log that it looks at (ZOOKEEPER-4925).
             let reason = format!(
                 "the leader asked to truncate the log to {zxid}, but {} is committed",
-                core.provenance.known_committed
+                peer.provenance.known_committed
             );
-            return self.ask_for_snapshot(core, now, &reason);
+            return self.ask_for_snapshot(peer, now, &reason);
         }
-        if core.doubts_origin(epoch.history.as_ref()) {
-            return self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN);
+        if peer.doubts_origin(epoch.history.as_ref()) {
+            return self.ask_for_snapshot(peer, now, UNKNOWN_ORIGIN);
         }
         let synchronisation = Synchronisation::begin(std::mem::take(epoch), zxid);
-        synchronisation.record_leader(core);
+        synchronisation.record_leader(peer);
         self.phase = LearnerPhase::Truncating(synchronisation);
-        if core.is_unapplied_after(zxid) {
-            core.disk_work(Output::TruncateLog(zxid));
+        if peer.is_unapplied_after(zxid) {
+            peer.disk_work(Output::TruncateLog(zxid));
         } else {
-            core.unload_large_tree();
-            core.disk_work(Output::Truncate(zxid));
+            peer.unload_large_tree();
+            peer.disk_work(Output::Truncate(zxid));
         }
         Ok(())
     }
@@ -259,64 +259,64 @@ impl Learner {
     /// The log was truncated, or that was not possible.
     pub(in crate::replication::peer) fn truncated(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         truncation: Truncation,
     ) -> Outcome {
         let LearnerPhase::Truncating(synchronisation) = &mut self.phase else { return Ok(()) };
         if synchronisation.is_undoing {
             return self.ask_for_snapshot(
-                core,
+                peer,
                 now,
                 "the leader's transactions do not give the digests that they carry",
             );
         }
         if truncation == Truncation::Impossible {
             return self.ask_for_snapshot(
-                core,
+                peer,
                 now,
                 "this server's log cannot be truncated to the zxid that the leader requested",
             );
         }
         self.phase = LearnerPhase::Synchronising(std::mem::take(synchronisation));
-        self.handle_inbox(core, now)
+        self.handle_inbox(peer, now)
     }
 
     /// The leader's snapshot has arrived. It replaces this server's database, and is written to disk before anything is logged
     /// after it.
-    pub(super) fn take_database(&mut self, core: &mut Core, now: Now, load: DatabaseBuilder) -> Outcome {
+    pub(super) fn take_database(&mut self, peer: &mut PeerState, now: Now, load: DatabaseBuilder) -> Outcome {
         let LearnerPhase::Synchronising(synchronisation) = &mut self.phase else {
             return Err(Leave::because("the leader sent an unexpected snapshot"));
         };
-        if self.dialling.target() != self.leader && core.has_committed_after(load.last_zxid()) {
+        if self.dialling.target() != self.leader && peer.has_committed_after(load.last_zxid()) {
             return Err(Leave::because("the observer master is behind this server"));
         }
         let epochs = synchronisation.epoch.history.as_ref();
-        if core.has_diverged_from_snapshot(&load, epochs) {
+        if peer.has_diverged_from_snapshot(&load, epochs) {
             let leader = synchronisation.epoch.leader_kind();
-            return self.diverged(core, leader);
+            return self.diverged(peer, leader);
         }
-        core.set_damaged_files_aside();
-        synchronisation.record_leader(core);
+        peer.set_damaged_files_aside();
+        synchronisation.record_leader(peer);
         synchronisation.snapshot = Some(load.last_zxid());
-        core.take_over(now, load);
-        Event::SnapshotArrived { zxid: core.log.last }.report();
+        peer.take_over(now, load);
+        Event::SnapshotArrived { zxid: peer.log.last }.report();
         Ok(())
     }
 
     /// Handles a packet between DIFF, TRUNC or SNAP and UPTODATE.
-    pub(super) fn synchronise(&mut self, core: &mut Core, now: Now, packet: Packet) -> Outcome {
+    pub(super) fn synchronise(&mut self, peer: &mut PeerState, now: Now, packet: Packet) -> Outcome {
         let LearnerPhase::Synchronising(synchronisation) = &mut self.phase else { return Ok(()) };
         match packet {
-            Packet::Proposal { zxid, txn } => self.receive_txn(core, now, zxid, txn),
+            Packet::Proposal { zxid, txn } => self.receive_txn(peer, now, zxid, txn),
             Packet::Inform { zxid, txn } => {
                 synchronisation.committed = synchronisation.committed.max(zxid);
-                self.receive_txn(core, now, zxid, txn)
+                self.receive_txn(peer, now, zxid, txn)
             }
             Packet::InformAndActivate { zxid, designated, txn } => {
                 synchronisation.committed = synchronisation.committed.max(zxid);
                 synchronisation.designated = Some(designated);
-                self.receive_txn(core, now, zxid, txn)
+                self.receive_txn(peer, now, zxid, txn)
             }
             Packet::Commit(zxid) | Packet::CommitAndActivate { zxid, .. } => {
                 if zxid > synchronisation.last {
@@ -333,15 +333,15 @@ impl Learner {
                     let epoch = synchronisation.epoch.number;
                     return Err(Leave::because(format!("NEWLEADER has zxid {zxid}, but the epoch is {epoch}")));
                 }
-                synchronisation.take_members(core, config.as_deref())?;
+                synchronisation.take_members(peer, config.as_deref())?;
                 synchronisation.committed_at_new_leader = synchronisation.committed;
                 synchronisation.step = SyncStep::Logging;
-                self.log_history(core, now);
+                self.log_history(peer, now);
                 Ok(())
             }
             Packet::UpToDate if synchronisation.has_joined() => {
                 let synchronisation = std::mem::take(synchronisation);
-                self.serve(core, now, synchronisation)
+                self.serve(peer, now, synchronisation)
             }
             // It is answered from UPTODATE on (zab.md 4.1).
             Packet::Ping(_) => Ok(()),
@@ -352,7 +352,7 @@ impl Learner {
         }
     }
 
-    fn receive_txn(&mut self, core: &mut Core, now: Now, zxid: Zxid, txn: Bytes) -> Outcome {
+    fn receive_txn(&mut self, peer: &mut PeerState, now: Now, zxid: Zxid, txn: Bytes) -> Outcome {
         let LearnerPhase::Synchronising(synchronisation) = &mut self.phase else { return Ok(()) };
         if synchronisation.snapshot.is_some_and(|last| zxid <= last) {
             return Ok(());
@@ -360,76 +360,76 @@ impl Learner {
         if !follows(synchronisation.last, zxid) {
             let last = synchronisation.last;
             let reason = format!("txn {zxid} came after {last}: transactions between them are missing");
-            return self.ask_for_snapshot(core, now, &reason);
+            return self.ask_for_snapshot(peer, now, &reason);
         }
-        if synchronisation.snapshot.is_none() && zxid.epoch() < core.epochs.current {
+        if synchronisation.snapshot.is_none() && zxid.epoch() < peer.epochs.current {
             // A log that an Apache server has written can have txns that were never committed, below the snapshot that has
             // replaced them.
             let reason =
-                format!("the leader sent {zxid}, which was not in the history of epoch {}", core.epochs.current);
-            return self.ask_for_snapshot(core, now, &reason);
+                format!("the leader sent {zxid}, which was not in the history of epoch {}", peer.epochs.current);
+            return self.ask_for_snapshot(peer, now, &reason);
         }
-        check_txn(core, &txn, zxid)?;
+        check_txn(peer, &txn, zxid)?;
         synchronisation.last = zxid;
         synchronisation.received.push_back((zxid, txn));
         Ok(())
     }
 
     /// UPTODATE: the history that the epoch began with is committed, and its members with it.
-    fn serve(&mut self, core: &mut Core, now: Now, synchronisation: Synchronisation) -> Outcome {
-        let epochs = synchronisation.epochs(core);
+    fn serve(&mut self, peer: &mut PeerState, now: Now, synchronisation: Synchronisation) -> Outcome {
+        let epochs = synchronisation.epochs(peer);
         let Synchronisation { epoch, received, committed, designated, leader_members, .. } = synchronisation;
-        core.outbox.send_to_leader(&Packet::Ack(epoch.zxid()));
-        core.outbox.begin_to_serve();
+        peer.outbox.send_to_leader(&Packet::Ack(epoch.zxid()));
+        peer.outbox.begin_to_serve();
         Event::Follows { leader: self.leader.0, epoch: epoch.number, observer: self.is_observer }.report();
-        let began_with = core.log.last.max(epoch.zxid());
-        let stays_leader = core.membership().proposed().is_none_or(|next| core.stays_leader(self.leader, next));
-        core.commit(began_with);
-        core.note_leader(now, self.leader);
+        let began_with = peer.log.last.max(epoch.zxid());
+        let stays_leader = peer.membership().proposed().is_none_or(|next| peer.stays_leader(self.leader, next));
+        peer.commit(began_with);
+        peer.note_leader(now, self.leader);
         // The epoch is established, so its leader's configuration alone is enough from now on.
-        core.take_rival_members(&epoch.configurations);
-        core.end_change_of_members(leader_members.as_ref());
+        peer.take_rival_members(&epoch.configurations);
+        peer.end_change_of_members(leader_members.as_ref());
         let configurations = match leader_members {
             Some(members) => vec![members],
-            None => core.provenance.record.configurations.clone(),
+            None => peer.provenance.record.configurations.clone(),
         };
-        core.write_record(epochs, configurations);
-        core.publish_members(now);
-        let mut serving = Serving::begin(core, now, epoch.number, self);
+        peer.write_record(epochs, configurations);
+        peer.publish_members(now);
+        let mut serving = Serving::begin(peer, now, epoch.number, self);
         for (zxid, txn) in received {
-            serving.log(core, zxid, txn);
+            serving.log(peer, zxid, txn);
             // Members are active before the next ones are proposed.
-            core.commit(zxid.min(committed));
+            peer.commit(zxid.min(committed));
         }
-        core.commit(committed);
-        serving.forget_committed(core);
-        core.report_status(RoleStatus {
+        peer.commit(committed);
+        serving.forget_committed(peer);
+        peer.report_status(RoleStatus {
             mode: if self.is_observer { Mode::Observer } else { Mode::Follower },
             serves: true,
             epoch: epoch.number,
             leader: Some(self.dialling.target()),
             elected: Some(self.leader),
-            since: core.log.last,
+            since: peer.log.last,
             serving_since: now.instant,
             ..RoleStatus::default()
         });
-        if core.quorum().observer_master_port.is_some() && !self.is_observer {
-            serving.observers = Some(Observers::begin(core, now, epoch.zxid(), self.features));
+        if peer.quorum().observer_master_port.is_some() && !self.is_observer {
+            serving.observers = Some(Observers::begin(peer, now, epoch.zxid(), self.features));
         }
-        serving.begin_resumption(core, now);
+        serving.begin_resumption(peer, now);
         self.phase = LearnerPhase::Serving(Box::new(serving));
         match designated {
-            Some(designated) => self.stay(core, designated),
-            None if stays_leader && self.is_observer == core.observes() => Ok(()),
+            Some(designated) => self.stay(peer, designated),
+            None if stays_leader && self.is_observer == peer.observes() => Ok(()),
             None => Err(Leave::because("the leader's configuration changes the role of the leader or of this server")),
         }
     }
 
     /// Members have changed, and `designated` leads from now on. If that is another server, or this server has another role
     /// now, it leaves the leader, and goes to the new one without an election (election.md 10).
-    pub(super) fn stay(&self, core: &Core, designated: i64) -> Outcome {
-        let has_same_roles = designated == self.leader.0 && self.is_observer == core.observes();
-        if has_same_roles || !core.reconfigures() {
+    pub(super) fn stay(&self, peer: &PeerState, designated: i64) -> Outcome {
+        let has_same_roles = designated == self.leader.0 && self.is_observer == peer.observes();
+        if has_same_roles || !peer.reconfigures() {
             return Ok(());
         }
         match Sid::new(designated) {
@@ -441,7 +441,7 @@ impl Learner {
 
 /// Checks a txn of the leader. One that does not decode must not get into the log (zab.md 12.2). Nor must a reconfiguration
 /// whose quorums this server could not evaluate.
-pub(super) fn check_txn(core: &mut Core, txn: &[u8], zxid: Zxid) -> Outcome {
+pub(super) fn check_txn(peer: &mut PeerState, txn: &[u8], zxid: Zxid) -> Outcome {
     match crate::wire::txn::LogEntry::decode(txn) {
         Ok(entry) if entry.header.zxid == zxid => {}
         Ok(entry) => {
@@ -450,8 +450,8 @@ pub(super) fn check_txn(core: &mut Core, txn: &[u8], zxid: Zxid) -> Outcome {
         Err(error) => return Err(Leave::because(format!("txn {zxid} does not decode: {error}"))),
     }
     match reconfiguration(txn) {
-        Ok(Some(members)) if !core.reconfigures() && !members.same_quorums(core.members()) => {
-            Err(core.refuse_members())
+        Ok(Some(members)) if !peer.reconfigures() && !members.same_quorums(peer.members()) => {
+            Err(peer.refuse_members())
         }
         Ok(_) => Ok(()),
         Err(error) => {

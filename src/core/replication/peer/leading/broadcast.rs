@@ -7,10 +7,10 @@ use super::hand_over::Transfer;
 use super::{Leader, LeaderPhase};
 use crate::events::Event;
 use crate::metrics::{AdvancedSummary, Counter};
-use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage};
 use crate::replication::peer::learner_sync::sample_syncs;
 use crate::replication::peer::leave::{Leave, Outcome};
+use crate::replication::peer::state::PeerState;
 use crate::replication::peer::succession::designated_leader;
 use crate::replication::peer::write_coordinator::WriteCoordinator;
 use crate::replication::zab::Packet;
@@ -49,29 +49,29 @@ struct Replaced {
 
 impl Broadcast {
     /// Begins the epoch. Everything in this leader's history is committed.
-    pub(super) fn begin(core: &mut Core, now: Now, epoch: NewEpoch) -> Self {
-        core.note_leader(now, core.me());
+    pub(super) fn begin(peer: &mut PeerState, now: Now, epoch: NewEpoch) -> Self {
+        peer.note_leader(now, peer.me());
         // A quorum of the previous configurations has joined this epoch, so they can elect nobody with an older history.
-        core.end_change_of_members(None);
-        core.write_record(epoch.history.clone(), vec![core.members().clone()]);
+        peer.end_change_of_members(None);
+        peer.write_record(epoch.history.clone(), vec![peer.members().clone()]);
         let zxid = epoch.zxid();
-        core.database.read().confirm(Some(epoch.joined_at));
-        core.log.in_flight.confirm(0);
+        peer.database.read().confirm(Some(epoch.joined_at));
+        peer.log.in_flight.confirm(0);
         Event::Leads { epoch: epoch.number }.report();
         // This may complete a reconfiguration of the last leader, and the new members may not include this server as a voter.
         // The others see that at UPTODATE, and hold an election.
-        let stays_leader = core.membership().proposed().is_none_or(|next| core.stays_leader(core.me(), next));
-        let until = now.instant + core.sync_limit();
+        let stays_leader = peer.membership().proposed().is_none_or(|next| peer.stays_leader(peer.me(), next));
+        let until = now.instant + peer.sync_limit();
         let replaced = if stays_leader { None } else { Some(Replaced { successor: None, until }) };
-        core.commit(zxid);
-        core.publish_members(now);
+        peer.commit(zxid);
+        peer.publish_members(now);
         Self {
-            coordinator: WriteCoordinator::begin(core, now, zxid),
+            coordinator: WriteCoordinator::begin(peer, now, zxid),
             epoch,
             since: now.instant,
-            unheard: core.database.read().tree().ephemeral_sessions().collect(),
+            unheard: peer.database.read().tree().ephemeral_sessions().collect(),
             proposed: zxid,
-            check_at: now.instant + core.config.settings.tick(),
+            check_at: now.instant + peer.config.settings.tick(),
             transfer: Transfer::NotBegun,
             replaced,
         }
@@ -87,10 +87,10 @@ impl Broadcast {
         self.replaced = Some(Replaced { successor: Some(successor), until });
     }
 
-    pub(super) fn next_deadline(&self, core: &Core) -> Instant {
+    pub(super) fn next_deadline(&self, peer: &PeerState) -> Instant {
         let own_due = earliest(self.check_at, self.replaced.map(|replaced| replaced.until));
         let other_due = match &self.transfer {
-            Transfer::NotBegun => self.coordinator.next_deadline(core),
+            Transfer::NotBegun => self.coordinator.next_deadline(peer),
             Transfer::Paused(pause) => Some(pause.until),
             Transfer::Ended => None,
         };
@@ -99,31 +99,31 @@ impl Broadcast {
 }
 
 impl Leader {
-    /// This server's own log is synced up to `core.log.durable`.
-    pub(in crate::replication::peer) fn log_synced(&mut self, core: &mut Core, now: Now) {
-        self.acks.note(core.me(), core.log.durable.zxid());
-        self.commit(core, now);
+    /// This server's own log is synced up to `peer.log.durable`.
+    pub(in crate::replication::peer) fn log_synced(&mut self, peer: &mut PeerState, now: Now) {
+        self.acks.note(peer.me(), peer.log.durable.zxid());
+        self.commit(peer, now);
     }
 
     /// ACK: a learner has synced its log up to `zxid`. With the epoch's own zxid it acknowledges NEWLEADER, and then UPTODATE.
     /// The caller commits afterwards.
-    pub(super) fn ack(&mut self, core: &mut Core, now: Now, link: LinkId, zxid: Zxid) -> Outcome {
+    pub(super) fn ack(&mut self, peer: &mut PeerState, now: Now, link: LinkId, zxid: Zxid) -> Outcome {
         let Some(epoch) = self.phase.epoch().map(NewEpoch::zxid) else { return Ok(()) };
         if zxid == epoch {
-            return self.new_leader_acknowledged(core, now, link);
+            return self.new_leader_acknowledged(peer, now, link);
         }
-        let is_proposal = zxid.epoch() == epoch.epoch() && zxid <= core.log.last;
+        let is_proposal = zxid.epoch() == epoch.epoch() && zxid <= peer.log.last;
         if is_proposal {
-            self.proposal_acknowledged(core, now, link, zxid);
+            self.proposal_acknowledged(peer, now, link, zxid);
         }
         Ok(())
     }
 
-    fn proposal_acknowledged(&mut self, core: &Core, now: Now, link: LinkId, zxid: Zxid) {
+    fn proposal_acknowledged(&mut self, peer: &PeerState, now: Now, link: LinkId, zxid: Zxid) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.acked = learner.acked.max(zxid);
         if let Some(sid) = learner.sid {
-            core.observe_ack(now, sid, zxid);
+            peer.observe_ack(now, sid, zxid);
         }
         // Until it has acknowledged NEWLEADER, a follower may lack the history before this txn.
         if learner.is_synced()
@@ -133,7 +133,7 @@ impl Leader {
         }
     }
 
-    fn new_leader_acknowledged(&mut self, core: &mut Core, now: Now, link: LinkId) -> Outcome {
+    fn new_leader_acknowledged(&mut self, peer: &mut PeerState, now: Now, link: LinkId) -> Outcome {
         let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
         if learner.is_synced() {
             // This is the ACK of UPTODATE, which has the same zxid.
@@ -152,120 +152,120 @@ impl Leader {
         {
             self.acks.note(sid, learner.acked);
         }
-        sample_syncs(&self.learners, core, method);
+        sample_syncs(&self.learners, peer, method);
         if let LeaderPhase::Broadcast(_) = self.phase {
             if let Some(learner) = self.learners.get_mut(&link) {
-                learner.let_serve(core, now);
+                learner.let_serve(peer, now);
             }
-            self.update_unleased(core, now);
-            self.report_status(core);
+            self.update_unleased(peer, now);
+            self.report_status(peer);
             return Ok(());
         }
-        self.history_acknowledged(core, now, follower)
+        self.history_acknowledged(peer, now, follower)
     }
 
     /// Sends followers the proposals since the last call.
-    pub(in crate::replication::peer) fn send_proposals(&mut self, core: &mut Core) {
+    pub(in crate::replication::peer) fn send_proposals(&mut self, peer: &mut PeerState) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        if core.log.last <= broadcast.proposed {
+        if peer.log.last <= broadcast.proposed {
             return;
         }
-        let newest_first = core.log.in_flight.txns().rev();
+        let newest_first = peer.log.in_flight.txns().rev();
         let mut new: Vec<_> = newest_first.take_while(|(zxid, _)| *zxid > broadcast.proposed).collect();
         new.reverse();
         for follower in self.learners.values().filter(|learner| learner.is_forwarded_to() && !learner.is_observer()) {
-            core.outbox.propose_to_learner(follower.link, &new, core.log.in_flight.len());
+            peer.outbox.propose_to_learner(follower.link, &new, peer.log.in_flight.len());
         }
-        core.config.metrics.count(Counter::proposal_count, new.len() as u64);
-        broadcast.proposed = core.log.last;
+        peer.config.metrics.count(Counter::proposal_count, new.len() as u64);
+        broadcast.proposed = peer.log.last;
     }
 
     /// Commits what a quorum has synced. After a reconfiguration the quorums are different ones, so it is committed by itself.
-    pub(in crate::replication::peer) fn commit(&mut self, core: &mut Core, now: Now) {
-        self.send_proposals(core);
-        self.review_learners(core);
+    pub(in crate::replication::peer) fn commit(&mut self, peer: &mut PeerState, now: Now) {
+        self.send_proposals(peer);
+        self.review_learners(peer);
         while self.takes_writes()
-            && let Some(upto) = self.committable(core)
-            && upto > core.log.committed
+            && let Some(upto) = self.committable(peer)
+            && upto > peer.log.committed
         {
-            assert!(upto <= core.log.last, "{upto} is committed, and the last proposal is {}", core.log.last);
-            match core.membership().pending() {
+            assert!(upto <= peer.log.last, "{upto} is committed, and the last proposal is {}", peer.log.last);
+            match peer.membership().pending() {
                 Some(reconfig) if reconfig <= upto => {
-                    self.commit_upto(core, Zxid(reconfig.0 - 1));
-                    self.commit_reconfig(core, now, reconfig);
-                    self.review_learners(core);
+                    self.commit_upto(peer, Zxid(reconfig.0 - 1));
+                    self.commit_reconfig(peer, now, reconfig);
+                    self.review_learners(peer);
                 }
-                Some(_) | None => self.commit_upto(core, upto),
+                Some(_) | None => self.commit_upto(peer, upto),
             }
         }
     }
 
-    fn committable(&self, core: &Core) -> Option<Zxid> {
-        self.acks.committed(core.membership(), self.oracle_for_commits(core))
+    fn committable(&self, peer: &PeerState) -> Option<Zxid> {
+        self.acks.committed(peer.membership(), self.oracle_for_commits(peer))
     }
 
-    fn commit_upto(&mut self, core: &mut Core, upto: Zxid) {
-        self.send_commits(core, upto, Packet::Commit, |zxid, txn| Packet::Inform { zxid, txn });
-        core.commit(upto.max(core.log.committed));
+    fn commit_upto(&mut self, peer: &mut PeerState, upto: Zxid) {
+        self.send_commits(peer, upto, Packet::Commit, |zxid, txn| Packet::Inform { zxid, txn });
+        peer.commit(upto.max(peer.log.committed));
     }
 
     /// Commits a reconfiguration, and tells everybody who leads from now on. If that is another server, the followers leave
     /// this leader, and then it steps down. The next leader commits the txns after the reconfiguration.
-    fn commit_reconfig(&mut self, core: &mut Core, now: Now, reconfig: Zxid) {
+    fn commit_reconfig(&mut self, peer: &mut PeerState, now: Now, reconfig: Zxid) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        let Some(next) = core.membership().proposed() else { return };
-        let me = core.me();
+        let Some(next) = peer.membership().proposed() else { return };
+        let me = peer.me();
         let mut leader = me;
-        if !core.stays_leader(me, next) {
-            let successor = designated_leader(&self.learners, core, next);
+        if !peer.stays_leader(me, next) {
+            let successor = designated_leader(&self.learners, peer, next);
             leader = successor.unwrap_or(me);
             Event::Replaced { successor: successor.map(|sid| sid.0) }.report();
-            broadcast.replaced = Some(Replaced { successor, until: now.instant + core.sync_limit() });
+            broadcast.replaced = Some(Replaced { successor, until: now.instant + peer.sync_limit() });
         }
         let designated = leader.0;
         let commit = |zxid| Packet::CommitAndActivate { zxid, designated };
-        self.send_commits(core, reconfig, commit, |zxid, txn| Packet::InformAndActivate { zxid, designated, txn });
-        core.commit(reconfig);
-        self.report_status(core);
+        self.send_commits(peer, reconfig, commit, |zxid, txn| Packet::InformAndActivate { zxid, designated, txn });
+        peer.commit(reconfig);
+        self.report_status(peer);
     }
 
     /// Tells learners what is newly committed: followers get a `commit`, observers an `inform`, which holds the txn.
     fn send_commits(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         upto: Zxid,
         commit: impl Fn(Zxid) -> Packet,
         inform: impl Fn(Zxid, Bytes) -> Packet,
     ) {
-        let committed = core.log.committed;
-        let uncommitted = core.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= committed);
+        let committed = peer.log.committed;
+        let uncommitted = peer.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= committed);
         let mut count = 0;
         for (zxid, txn) in uncommitted.take_while(|(zxid, _)| *zxid <= upto) {
             count += 1;
             // A learner matches what comes back with its requests in order, so SYNC has its place between two txns.
             while let Some(link) = self.confirmation.pop_sync_before(zxid) {
-                core.outbox.send_to_learner(link, &Packet::Sync);
+                peer.outbox.send_to_learner(link, &Packet::Sync);
             }
             let commit = commit(zxid);
             for learner in self.learners.values_mut().filter(|learner| learner.is_forwarded_to()) {
                 if learner.is_observer() {
-                    core.outbox.send_to_learner(learner.link, &inform(zxid, txn.clone()));
+                    peer.outbox.send_to_learner(learner.link, &inform(zxid, txn.clone()));
                 } else {
-                    learner.send_commit(&mut core.outbox, &commit);
+                    learner.send_commit(&mut peer.outbox, &commit);
                 }
             }
         }
-        core.config.metrics.count(Counter::commit_count, count);
+        peer.config.metrics.count(Counter::commit_count, count);
     }
 
     /// Applies what is committed, and sends the responses to clients.
-    pub(in crate::replication::peer) fn apply(&mut self, core: &mut Core, now: Now) {
+    pub(in crate::replication::peer) fn apply(&mut self, peer: &mut PeerState, now: Now) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        broadcast.coordinator.apply(core, now, LATENCIES);
+        broadcast.coordinator.apply(peer, now, LATENCIES);
         if self.learners.values().any(LearnerHandler::awaits_sync) {
-            self.synchronise_waiting(core);
+            self.synchronise_waiting(peer);
         }
-        self.poll_digests(core, now);
+        self.poll_digests(peer, now);
     }
 
     /// Sets the time of the next [`Leader::check_quorum`].
@@ -281,16 +281,16 @@ impl Leader {
     }
 
     /// Ends the role if no quorum follows any more (EN-14). A leader that was replaced waits for that, and for a limited time.
-    pub(super) fn check_quorum(&mut self, core: &Core, now: Now) -> Outcome {
+    pub(super) fn check_quorum(&mut self, peer: &PeerState, now: Now) -> Outcome {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return Ok(()) };
         if now.instant < broadcast.check_at && !broadcast.is_replaced() {
             return Ok(());
         }
-        broadcast.check_at = now.instant + core.config.settings.tick();
+        broadcast.check_at = now.instant + peer.config.settings.tick();
         let replaced = broadcast.replaced;
         let has_handed_over = matches!(broadcast.transfer, Transfer::Ended);
-        let followers = self.followers(core, now);
-        let has_quorum = core.quorums().is_quorum(|sid| sid == core.me() || followers.contains(&sid));
+        let followers = self.followers(peer, now);
+        let has_quorum = peer.quorums().is_quorum(|sid| sid == peer.me() || followers.contains(&sid));
         // Apache servers are not told of a hand-over, so they stay until this leader closes their connections.
         let has_zkd_learner = self.learners.values().any(|learner| learner.features.is_zkd() && learner.is_serving());
         let awaits_learners = !has_handed_over || has_zkd_learner;

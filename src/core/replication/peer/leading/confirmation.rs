@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{Leader, LeaderPhase};
 use crate::database::pipeline::SyncBarrier;
-use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::LearnerHandler;
+use crate::replication::peer::state::PeerState;
 use crate::replication::zab::{Oracle, Packet};
 use crate::time::{Instant, Now, SessionTimeout};
 use crate::wire::ids::{LinkId, SessionId, Sid, Zxid};
@@ -96,28 +96,28 @@ impl Confirmation {
 impl Leader {
     /// The round that a request which has just come from this learner needs. It is 0 if the learner and this leader are a quorum:
     /// the request shows that the learner still followed when it was sent.
-    fn round_for(&mut self, core: &Core, link: LinkId) -> u64 {
+    fn round_for(&mut self, peer: &PeerState, link: LinkId) -> u64 {
         let asker = self.learners.get(&link).and_then(LearnerHandler::follower);
-        let quorums = core.membership().quorums(self.oracle_for_commits(core));
-        if quorums.is_quorum(|sid| sid == core.me() || Some(sid) == asker) { 0 } else { self.confirmation.request() }
+        let quorums = peer.membership().quorums(self.oracle_for_commits(peer));
+        if quorums.is_quorum(|sid| sid == peer.me() || Some(sid) == asker) { 0 } else { self.confirmation.request() }
     }
 
     /// A learner's client wants to see everything that has been proposed so far.
-    pub(super) fn sync(&mut self, core: &Core, link: LinkId) {
-        let barrier = core.sync_barrier(self.round_for(core, link));
+    pub(super) fn sync(&mut self, peer: &PeerState, link: LinkId) {
+        let barrier = peer.sync_barrier(self.round_for(peer, link));
         self.confirmation.syncs.push_back(PendingSync { link, barrier });
     }
 
     /// Sends a response that tells a learner that its sessions are alive.
-    pub(super) fn send_confirmed(&mut self, core: &Core, link: LinkId, response: Packet) {
-        let round = self.round_for(core, link);
+    pub(super) fn send_confirmed(&mut self, peer: &PeerState, link: LinkId, response: Packet) {
+        let round = self.round_for(peer, link);
         self.confirmation.leases.push_back(PendingLease { link, round, response });
     }
 
     /// A learner reports active sessions. For one that is expiring the report comes too late, and must not extend its lease.
     pub(super) fn sessions_heard(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         link: LinkId,
         sessions: &[(SessionId, SessionTimeout)],
@@ -128,7 +128,7 @@ impl Leader {
         for &(session, _) in sessions {
             let Some(&zxid) = broadcast.coordinator.expiring.get(&session) else { continue };
             if learner.features.takes_notices() {
-                core.outbox.send_to_learner(link, &Packet::Expiring(zxid, session));
+                peer.outbox.send_to_learner(link, &Packet::Expiring(zxid, session));
             } else {
                 learner.last_expiry = learner.last_expiry.max(zxid);
             }
@@ -151,19 +151,19 @@ impl Leader {
     }
 
     /// Begins a round if one is wanted, and sends the responses that no longer have to wait.
-    pub(in crate::replication::peer) fn confirm(&mut self, core: &mut Core, now: Now) {
+    pub(in crate::replication::peer) fn confirm(&mut self, peer: &mut PeerState, now: Now) {
         if std::mem::take(&mut self.confirmation.is_wanted) {
-            self.begin_round(core, now);
+            self.begin_round(peer, now);
         }
         let has_new_answers = std::mem::take(&mut self.confirmation.has_new_answers);
         if has_new_answers && matches!(self.phase, LeaderPhase::Broadcast(_)) {
-            self.count_answers(core, now);
+            self.count_answers(peer, now);
         }
-        self.answer_syncs(core);
-        self.send_leases(core, now);
+        self.answer_syncs(peer);
+        self.send_leases(peer, now);
     }
 
-    fn begin_round(&mut self, core: &mut Core, now: Now) {
+    fn begin_round(&mut self, peer: &mut PeerState, now: Now) {
         let first_of_this_millisecond = now.instant.as_millis() * ROUNDS_PER_MS;
         self.confirmation.round = (self.confirmation.round + 1).max(first_of_this_millisecond);
         // This leader has answered its own round, and may be a quorum by itself.
@@ -172,33 +172,33 @@ impl Leader {
         // An observer's answer confirms nothing, but shows that its `myid` is in use.
         let is_asked = |learner: &LearnerHandler| !learner.is_observer() || !self.duplicates.is_empty();
         for learner in self.learners.values().filter(|learner| learner.is_forwarded_to() && is_asked(learner)) {
-            core.outbox.send_to_learner(learner.link, &ping);
+            peer.outbox.send_to_learner(learner.link, &ping);
         }
     }
 
-    fn answer_syncs(&mut self, core: &mut Core) {
-        let committed = core.log.committed;
+    fn answer_syncs(&mut self, peer: &mut PeerState) {
+        let committed = peer.log.committed;
         let confirmed = self.confirmation.confirmed;
         while let Some(sync) = self.confirmation.syncs.pop_front_if(|sync| sync.barrier.is_passed(committed, confirmed))
         {
-            core.outbox.send_to_learner(sync.link, &Packet::Sync);
+            peer.outbox.send_to_learner(sync.link, &Packet::Sync);
         }
     }
 
-    fn send_leases(&mut self, core: &mut Core, now: Now) {
-        let committed = core.log.committed;
+    fn send_leases(&mut self, peer: &mut PeerState, now: Now) {
+        let committed = peer.log.committed;
         let confirmed = self.confirmation.confirmed;
         while let Some(waiting) = self.confirmation.after_commit.first_entry()
             && *waiting.key() <= committed
         {
             for lease in waiting.remove() {
-                self.send_lease(core, now, lease);
+                self.send_lease(peer, now, lease);
             }
         }
         while let Some(lease) = self.confirmation.leases.pop_front_if(|lease| lease.round <= confirmed) {
             match self.awaited_txn(&lease) {
                 Some(zxid) if zxid > committed => self.confirmation.after_commit.entry(zxid).or_default().push(lease),
-                Some(_) | None => self.send_lease(core, now, lease),
+                Some(_) | None => self.send_lease(peer, now, lease),
             }
         }
     }
@@ -215,33 +215,33 @@ impl Leader {
         expiry.max(claim).max(barrier)
     }
 
-    fn send_lease(&mut self, core: &mut Core, now: Now, mut lease: PendingLease) {
+    fn send_lease(&mut self, peer: &mut PeerState, now: Now, mut lease: PendingLease) {
         if let Packet::Revalidated { session, valid } = &mut lease.response {
             // The session may have ended while the response waited.
             *valid &= self.coordinator().is_some_and(|coordinator| coordinator.is_alive(*session));
             self.note_served(now, lease.link, *session);
         }
-        core.outbox.send_to_learner(lease.link, &lease.response);
+        peer.outbox.send_to_learner(lease.link, &lease.response);
     }
 
     /// Finds the newest round that a quorum has answered, and confirms this leader as of the beginning of that round.
-    fn count_answers(&mut self, core: &mut Core, now: Now) {
-        let me = core.me();
+    fn count_answers(&mut self, peer: &mut PeerState, now: Now) {
+        let me = peer.me();
         let answers = || {
             let followers =
                 self.learners.values().filter_map(|learner| Some((learner.follower()?, learner.answered_round)));
             followers.chain([(me, self.confirmation.round)])
         };
-        let quorums = core.membership().quorums(self.oracle_for_commits(core));
+        let quorums = peer.membership().quorums(self.oracle_for_commits(peer));
         let has_answered = |sid: Sid, round| answers().any(|(server, answered)| server == sid && answered >= round);
         let newer = answers().map(|(_, round)| round).filter(|round| *round > self.confirmation.confirmed);
         let newest = newer.filter(|round| quorums.is_quorum(|sid| has_answered(sid, *round))).max();
         let Some(round) = newest else { return };
         self.confirmation.confirmed = round;
-        core.log.in_flight.confirm(round);
-        core.detector.note_round_trip(round_began_at(round), now, &core.pauses);
+        peer.log.in_flight.confirm(round);
+        peer.detector.note_round_trip(round_began_at(round), now, &peer.pauses);
         // No other leader can replace a server that is a quorum by itself, so its clients need no leases.
-        let is_only_voter = core.membership().quorums(Oracle::Absent).is_quorum(|sid| sid == me);
-        core.database.read().confirm(if is_only_voter { None } else { Some(round_began_at(round)) });
+        let is_only_voter = peer.membership().quorums(Oracle::Absent).is_quorum(|sid| sid == me);
+        peer.database.read().confirm(if is_only_voter { None } else { Some(round_began_at(round)) });
     }
 }

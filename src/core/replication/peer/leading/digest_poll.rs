@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::Leader;
-use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::Outcome;
+use crate::replication::peer::state::PeerState;
 use crate::replication::zab::{DigestMessage, Oracle, Packet};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::{LinkId, Sid, Zxid};
@@ -40,9 +40,9 @@ pub(super) struct DigestPolls {
 }
 
 impl DigestPolls {
-    pub(super) fn new(core: &Core) -> Self {
-        core.config.metrics.repair.digests_differ.store(false, Relaxed);
-        Self { last: None, is_due: false, mismatches: core.database.read().digests().mismatches }
+    pub(super) fn new(peer: &PeerState) -> Self {
+        peer.config.metrics.repair.digests_differ.store(false, Relaxed);
+        Self { last: None, is_due: false, mismatches: peer.database.read().digests().mismatches }
     }
 
     fn is_open(&self, now: Now) -> bool {
@@ -50,12 +50,12 @@ impl DigestPolls {
     }
 
     /// The digests in txns are computed ahead of the tree, so the leader's own tree can differ from them.
-    pub(super) fn check_own(&mut self, core: &Core, now: Now) {
+    pub(super) fn check_own(&mut self, peer: &PeerState, now: Now) {
         // Members with sound trees may join at any time.
-        if core.is_tree_suspect() && !self.is_open(now) {
+        if peer.is_tree_suspect() && !self.is_open(now) {
             self.is_due = true;
         }
-        let mismatches = core.database.read().digests().mismatches;
+        let mismatches = peer.database.read().digests().mismatches;
         if mismatches != self.mismatches {
             self.mismatches = mismatches;
             self.is_due = true;
@@ -67,7 +67,7 @@ impl Leader {
     /// A learner doubts its tree, or answers a poll.
     pub(super) fn digest_message(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         link: LinkId,
         message: DigestMessage,
@@ -76,7 +76,7 @@ impl Leader {
             (DigestMessage::Doubt, _) => self.digest_polls.is_due = true,
             (DigestMessage::Answer(zxid, digest), Some(poll)) if poll.zxid == zxid => {
                 poll.answers.insert(link, digest);
-                return self.judge_digests(core, now);
+                return self.judge_digests(peer, now);
             }
             (DigestMessage::Suspect(zxid), Some(poll)) if poll.zxid == zxid => {
                 poll.suspects.insert(link);
@@ -87,45 +87,45 @@ impl Leader {
     }
 
     /// Asks the learners for their digests, if a server doubts its tree. Everything that is committed must be applied.
-    pub(super) fn poll_digests(&mut self, core: &mut Core, now: Now) {
+    pub(super) fn poll_digests(&mut self, peer: &mut PeerState, now: Now) {
         if !self.digest_polls.is_due || self.digest_polls.is_open(now) {
             return;
         }
         // A follower that has committed early is ahead of this leader, and could not answer.
-        if self.announced.values().any(|upto| *upto > core.log.committed) {
+        if self.announced.values().any(|upto| *upto > peer.log.committed) {
             return;
         }
         self.digest_polls.is_due = false;
-        let zxid = core.log.committed;
-        let Some(own) = core.committed_digest() else { return };
+        let zxid = peer.log.committed;
+        let Some(own) = peer.committed_digest() else { return };
         let until = now.instant + POLL_TIMEOUT;
         self.digest_polls.last =
             Some(DigestPoll { zxid, own, answers: BTreeMap::new(), suspects: BTreeSet::new(), until });
         for learner in self.learners.values().filter(|learner| learner.features.is_zkd() && learner.is_serving()) {
-            core.outbox.send_to_learner(learner.link, &Packet::Digest(DigestMessage::Question(zxid)));
+            peer.outbox.send_to_learner(learner.link, &Packet::Digest(DigestMessage::Question(zxid)));
         }
     }
 
     /// Once a quorum has the same digest, tells each server with another digest that its tree is wrong.
-    fn judge_digests(&mut self, core: &mut Core, now: Now) -> Outcome {
+    fn judge_digests(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
         let Some(DigestPoll { zxid, own, answers, suspects, .. }) = &mut self.digest_polls.last else { return Ok(()) };
         let voter = |(link, digest): (&LinkId, &u64)| Some((self.learners.get(link)?.follower()?, *digest));
         let sound_answers = answers.iter().filter(|(link, _)| !suspects.contains(link));
         let mut digests: BTreeMap<Sid, u64> = sound_answers.filter_map(voter).collect();
-        if !core.is_tree_suspect() {
-            digests.insert(core.me(), *own);
+        if !peer.is_tree_suspect() {
+            digests.insert(peer.me(), *own);
         }
         // An oracle makes one voter a quorum, but does not know whose tree is right.
-        let quorums = core.membership().quorums(Oracle::Absent);
+        let quorums = peer.membership().quorums(Oracle::Absent);
         let has_quorum = |digest: &&u64| quorums.is_quorum(|sid| digests.get(&sid) == Some(*digest));
         let Some(&right) = digests.values().find(has_quorum) else { return Ok(()) };
         if *own != right {
             // A learner with yet another tree must not copy this one, so it is told nothing.
-            return core.leaders_tree_is_outvoted(now, *zxid);
+            return peer.leaders_tree_is_outvoted(now, *zxid);
         }
-        core.config.metrics.repair.is_outvoted.store(false, Relaxed);
+        peer.config.metrics.repair.is_outvoted.store(false, Relaxed);
         for (link, _) in answers.extract_if(.., |_, digest| *digest != right) {
-            core.outbox.send_to_learner(link, &Packet::Digest(DigestMessage::Outvoted(*zxid)));
+            peer.outbox.send_to_learner(link, &Packet::Digest(DigestMessage::Outvoted(*zxid)));
         }
         Ok(())
     }

@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 
 use super::Leader;
 use crate::replication::peer::Output;
-use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::{earlier_connection, sid_of};
 use crate::replication::peer::leave::Outcome;
+use crate::replication::peer::state::PeerState;
 use crate::replication::zab::{LearnerInfo, Packet};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::LinkId;
@@ -39,14 +39,14 @@ pub(super) struct Duplicate {
 
 impl Leader {
     /// The earlier connection with this learner's `myid`, if there is one. A learner that does not count under it displaces nobody.
-    fn earlier(&self, core: &Core, link: LinkId, info: LearnerInfo) -> Option<LinkId> {
-        let sid = self.learners.get(&link)?.accepted_id(sid_of(info), core.membership());
+    fn earlier(&self, peer: &PeerState, link: LinkId, info: LearnerInfo) -> Option<LinkId> {
+        let sid = self.learners.get(&link)?.accepted_id(sid_of(info), peer.membership());
         earlier_connection(&self.learners, link, sid)
     }
 
     /// Whether a waiting learner can be admitted now.
-    pub(super) fn can_admit_duplicate(&self, core: &Core) -> bool {
-        self.duplicates.iter().any(|(link, later)| self.earlier(core, *link, later.info).is_none())
+    pub(super) fn can_admit_duplicate(&self, peer: &PeerState) -> bool {
+        self.duplicates.iter().any(|(link, later)| self.earlier(peer, *link, later.info).is_none())
     }
 
     /// A learner's connection comes from an address in the `server.N` entry of the `myid` that it is about to name.
@@ -57,12 +57,12 @@ impl Leader {
     }
 
     /// FOLLOWERINFO or OBSERVERINFO.
-    pub(super) fn greet(&mut self, core: &mut Core, now: Now, link: LinkId, info: LearnerInfo) -> Outcome {
-        let Some(earlier) = self.earlier(core, link, info) else { return self.admit(core, now, link, info) };
+    pub(super) fn greet(&mut self, peer: &mut PeerState, now: Now, link: LinkId, info: LearnerInfo) -> Outcome {
+        let Some(earlier) = self.earlier(peer, link, info) else { return self.admit(peer, now, link, info) };
         let is_configured = |link| self.learners.get(&link).is_some_and(|learner| learner.has_configured_address);
         if is_configured(link) && !is_configured(earlier) {
             self.close(
-                core,
+                peer,
                 earlier,
                 "a server with the same myid has connected from the address in its server.N entry",
             );
@@ -73,31 +73,31 @@ impl Leader {
     }
 
     /// Admits the learners that have waited long enough, and warns of two servers with one `myid`.
-    pub(super) fn admit_duplicates(&mut self, core: &mut Core, now: Now) -> Outcome {
+    pub(super) fn admit_duplicates(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
         for link in self.duplicates.keys().copied().collect::<Vec<_>>() {
             let Some(later) = self.duplicates.get(&link).copied() else { continue };
-            if let Some(earlier) = self.earlier(core, link, later.info) {
-                if now.instant <= self.silence_deadline(core, earlier, later) {
-                    self.report_if_proven(core, link, earlier, later);
+            if let Some(earlier) = self.earlier(peer, link, later.info) {
+                if now.instant <= self.silence_deadline(peer, earlier, later) {
+                    self.report_if_proven(peer, link, earlier, later);
                     continue;
                 }
-                self.close(core, earlier, "it has sent nothing for too long, and the same server has connected again");
+                self.close(peer, earlier, "it has sent nothing for too long, and the same server has connected again");
             }
             if self.duplicates.remove(&link).is_some() {
                 // It gets a tick to synchronise.
-                self.check_quorum_at(now.instant + core.config.settings.tick());
-                self.admit(core, now, link, later.info)?;
+                self.check_quorum_at(now.instant + peer.config.settings.tick());
+                self.admit(peer, now, link, later.info)?;
             }
         }
         Ok(())
     }
 
     /// Until when the `earlier` connection may stay silent before the `later` one replaces it.
-    fn silence_deadline(&self, core: &Core, earlier: LinkId, later: Duplicate) -> Instant {
-        let timeout = core.config.settings.tick().max(SILENCE_MAX);
+    fn silence_deadline(&self, peer: &PeerState, earlier: LinkId, later: Duplicate) -> Instant {
+        let timeout = peer.config.settings.tick().max(SILENCE_MAX);
         match self.learners.get(&earlier) {
             Some(earlier) if earlier.features.is_zkd() && earlier.is_serving() => {
-                earlier.heard_at.max(core.pauses.listening_since()) + core.peer_timeout()
+                earlier.heard_at.max(peer.pauses.listening_since()) + peer.peer_timeout()
             }
             Some(earlier) => earlier.heard_at.max(later.since) + timeout,
             None => later.since + timeout,
@@ -105,7 +105,7 @@ impl Leader {
     }
 
     /// Reports two servers with one `myid`, once, if the earlier connection has answered a PING since the later one has connected.
-    fn report_if_proven(&mut self, core: &mut Core, link: LinkId, earlier: LinkId, later: Duplicate) {
+    fn report_if_proven(&mut self, peer: &mut PeerState, link: LinkId, earlier: LinkId, later: Duplicate) {
         let Some(sid) = sid_of(later.info) else { return };
         let Some(round) = later.round else { return };
         let answered = self.learners.get(&earlier).map_or(0, |learner| learner.answered_round);
@@ -113,9 +113,9 @@ impl Leader {
             return;
         }
         self.duplicates.insert(link, Duplicate { round: None, ..later });
-        core.outbox.push(Output::DuplicateMyid { sid, serves: earlier, waits: link });
+        peer.outbox.push(Output::DuplicateMyid { sid, serves: earlier, waits: link });
         if later.info.features.is_zkd() {
-            core.outbox.send_to_learner(link, &Packet::DuplicateMyid);
+            peer.outbox.send_to_learner(link, &Packet::DuplicateMyid);
         }
     }
 }

@@ -2,37 +2,37 @@
 //! docs/replication.md).
 
 use super::Leader;
-use crate::replication::peer::core::Core;
+use crate::replication::peer::state::PeerState;
 use crate::replication::zab::{Oracle, Packet};
 use crate::time::Now;
 use crate::wire::ids::{LinkId, Zxid};
 
 impl Leader {
     /// Rule P3. A learner has rejoined with a flushed log that ends at `last`, which stands in for the ACKs that were lost.
-    pub(super) fn settle_early_commits(&mut self, core: &mut Core, now: Now, link: LinkId, last: Zxid) {
+    pub(super) fn settle_early_commits(&mut self, peer: &mut PeerState, now: Now, link: LinkId, last: Zxid) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         let Some(&announced) = learner.sid.and_then(|sid| self.announced.get(&sid)) else { return };
         // A learner that asks for a snapshot does not tell what it has, so it may have committed all that it was told of.
         let has_told_its_log = last > Zxid::ZERO;
         let upto = if has_told_its_log { last.min(announced) } else { announced };
-        if upto <= core.log.committed {
+        if upto <= peer.log.committed {
             learner.may_have_committed = None;
             return;
         }
         learner.may_have_committed = Some(upto);
         if has_told_its_log && let Some(sid) = learner.follower() {
             self.acks.note(sid, upto);
-            self.commit(core, now);
+            self.commit(peer, now);
         }
     }
 
     /// Tells each follower that forms a quorum with this leader how far the leader's log is flushed.
-    pub(in crate::replication::peer) fn announce_flush(&mut self, core: &mut Core) {
-        let durable = core.log.durable.zxid();
-        if !core.quorum().commits_early
-            || durable <= core.log.committed
+    pub(in crate::replication::peer) fn announce_flush(&mut self, peer: &mut PeerState) {
+        let durable = peer.log.durable.zxid();
+        if !peer.quorum().commits_early
+            || durable <= peer.log.committed
             || !self.takes_writes()
-            || core.membership().pending().is_some()
+            || peer.membership().pending().is_some()
             || self.digest_polls.is_due
         {
             return;
@@ -42,16 +42,16 @@ impl Leader {
                 continue;
             }
             let Some(follower) = learner.follower() else { continue };
-            let quorums = core.membership().quorums(Oracle::Absent);
-            if !quorums.is_quorum(|sid| sid == core.me() || sid == follower) {
+            let quorums = peer.membership().quorums(Oracle::Absent);
+            if !quorums.is_quorum(|sid| sid == peer.me() || sid == follower) {
                 continue;
             }
             // A learner matches txns and SYNCs with its requests in order.
             let upto = self.confirmation.next_sync_of(learner.link).map_or(durable, |after| after.min(durable));
             let announced = self.announced.entry(follower).or_default();
-            if upto > core.log.committed.max(*announced) {
+            if upto > peer.log.committed.max(*announced) {
                 *announced = upto;
-                core.outbox.send_to_learner(learner.link, &Packet::Flushed(upto));
+                peer.outbox.send_to_learner(learner.link, &Packet::Flushed(upto));
             }
         }
     }

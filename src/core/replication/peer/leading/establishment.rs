@@ -4,13 +4,15 @@
 
 use std::collections::BTreeSet;
 
+use tracing::debug;
+
 use super::broadcast::Broadcast;
 use super::{Leader, LeaderPhase};
 use crate::database::storage::epochs::EpochFile;
 use crate::replication::peer::Output;
-use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage, too_new};
 use crate::replication::peer::leave::{Leave, Outcome};
+use crate::replication::peer::state::PeerState;
 use crate::replication::zab::{EpochHistory, EpochStart, LearnerInfo, Packet, PeerFeatures, StateSummary};
 use crate::time::{Instant, Now};
 use crate::wire::ids::{Epoch, LinkId, Sid, Zxid};
@@ -29,10 +31,10 @@ pub(super) struct Discovery {
 impl Discovery {
     /// The new epoch has to be above the newest that was promised, and above the epoch of the active members: the next members have
     /// the zxid of a txn as their version, which has to be newer.
-    pub(super) fn begin(core: &Core, until: Instant) -> Self {
-        let epoch_of_members = Zxid(core.membership().newest_version()).epoch();
-        let highest = core.epochs.accepted.max(core.promised).max(epoch_of_members);
-        Self { highest, reported: [core.me()].into(), until }
+    pub(super) fn begin(peer: &PeerState, until: Instant) -> Self {
+        let epoch_of_members = Zxid(peer.membership().newest_version()).epoch();
+        let highest = peer.epochs.accepted.max(peer.promised).max(epoch_of_members);
+        Self { highest, reported: [peer.me()].into(), until }
     }
 }
 
@@ -79,8 +81,8 @@ impl Establishment {
     }
 
     /// Gives the quorum `initLimit` from now on.
-    pub(super) fn extend(&mut self, core: &Core, now: Now) {
-        self.until = now.instant + core.init_limit();
+    pub(super) fn extend(&mut self, peer: &PeerState, now: Now) {
+        self.until = now.instant + peer.init_limit();
     }
 
     /// What this leader waits for.
@@ -94,96 +96,96 @@ impl Establishment {
 
 impl Leader {
     /// A learner has said who it is, and no other connection has its `myid`.
-    pub(super) fn admit(&mut self, core: &mut Core, now: Now, link: LinkId, info: LearnerInfo) -> Outcome {
-        if let Some(reason) = too_new(info, core) {
-            self.close(core, link, &reason);
+    pub(super) fn admit(&mut self, peer: &mut PeerState, now: Now, link: LinkId, info: LearnerInfo) -> Outcome {
+        if let Some(reason) = too_new(info, peer) {
+            self.close(peer, link, &reason);
             return Ok(());
         }
         let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
-        learner.introduce(info, core.membership());
+        learner.introduce(info, peer.membership());
         let sid = learner.sid;
         let follower = learner.follower();
-        let voter = follower.is_some_and(|sid| core.membership().is_voter(sid));
+        let voter = follower.is_some_and(|sid| peer.membership().is_voter(sid));
         debug!(learner = sid.map(|sid| sid.0), observer = info.observer, voter, "a learner has connected");
         if let LeaderPhase::Discovery(discovery) = &mut self.phase {
             discovery.highest = discovery.highest.max(info.epoch);
             if let Some(follower) = follower {
                 discovery.reported.insert(follower);
             }
-            self.try_agree(core, now);
+            self.try_agree(peer, now);
             return Ok(());
         }
         if voter && self.phase.epoch().is_some_and(|epoch| info.epoch > epoch.number) {
             // It has accepted the epoch of a server that never came to lead, and cannot follow an older one. A new election
             // finds an epoch above that.
-            core.promised = info.epoch;
+            peer.promised = info.epoch;
             let sid = sid.map_or(0, |sid| sid.0);
             let epoch = info.epoch;
             return Err(Leave::because(format!(
                 "server {sid} has accepted epoch {epoch}, which is newer than this leader's"
             )));
         }
-        self.send_epoch(core, link);
+        self.send_epoch(peer, link);
         Ok(())
     }
 
     /// Begins the new epoch's establishment once a quorum has reported its accepted epochs.
-    pub(super) fn try_agree(&mut self, core: &mut Core, now: Now) {
+    pub(super) fn try_agree(&mut self, peer: &mut PeerState, now: Now) {
         let LeaderPhase::Discovery(discovery) = &mut self.phase else { return };
-        if !core.quorums().is_quorum(|sid| discovery.reported.contains(&sid)) {
+        if !peer.quorums().is_quorum(|sid| discovery.reported.contains(&sid)) {
             return;
         }
         let Some(number) = discovery.highest.checked_add(1) else { return };
-        let mut history = core.provenance.record.epochs.clone();
-        history.begin(EpochStart::of_leader(number, core.log.last, &mut core.random));
+        let mut history = peer.provenance.record.epochs.clone();
+        history.begin(EpochStart::of_leader(number, peer.log.last, &mut peer.random));
         let epoch = NewEpoch { number, history, joined_at: Instant::ORIGIN };
-        name_first_configuration(core, epoch.zxid());
-        core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
-        let own = core.own_history().reported();
-        let until = now.instant + core.init_limit();
+        name_first_configuration(peer, epoch.zxid());
+        peer.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
+        let own = peer.own_history().reported();
+        let until = now.instant + peer.init_limit();
         let step = EstablishmentStep::Comparing { compared: BTreeSet::new() };
         self.phase = LeaderPhase::Establishment(Establishment { epoch, own, until, step });
         let introduced = self.learners.values().filter(|learner| learner.stage == LearnerStage::Introduced);
         for link in introduced.map(|learner| learner.link).collect::<Vec<_>>() {
-            self.send_epoch(core, link);
+            self.send_epoch(peer, link);
         }
     }
 
     /// Sends a learner LEADERINFO.
-    fn send_epoch(&mut self, core: &mut Core, link: LinkId) {
+    fn send_epoch(&mut self, peer: &mut PeerState, link: LinkId) {
         let Some(epoch) = self.phase.epoch() else { return };
         let Some(learner) = self.learners.get_mut(&link) else { return };
         let epochs = if learner.features.is_zkd() { Some(epoch.history.clone()) } else { None };
-        let configurations = core.membership().configurations().cloned().collect();
+        let configurations = peer.membership().configurations().cloned().collect();
         let leader_info =
             Packet::LeaderInfo { zxid: epoch.zxid(), features: PeerFeatures::OWN, epochs, configurations };
-        core.outbox.send_to_learner(link, &leader_info);
+        peer.outbox.send_to_learner(link, &leader_info);
         learner.stage = LearnerStage::EpochSent;
     }
 
     /// An epoch file of this server is written.
     pub(in crate::replication::peer) fn epoch_written(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         file: EpochFile,
     ) -> Outcome {
         let LeaderPhase::Establishment(establishment) = &mut self.phase else { return Ok(()) };
-        establishment.extend(core, now);
+        establishment.extend(peer, now);
         match (file, &mut establishment.step) {
             (EpochFile::Accepted, EstablishmentStep::Comparing { compared }) => {
-                compared.insert(core.me());
-                self.try_join(core, now);
+                compared.insert(peer.me());
+                self.try_join(peer, now);
                 Ok(())
             }
             (EpochFile::Accepted, EstablishmentStep::Synchronising { .. }) => Ok(()),
-            (EpochFile::Current, _) => self.history_acknowledged(core, now, Some(core.me())),
+            (EpochFile::Current, _) => self.history_acknowledged(peer, now, Some(peer.me())),
         }
     }
 
     /// ACKEPOCH: a learner has accepted the epoch. It is part of the quorum if it has made this promise to this leader and to no
     /// other, and its history is not newer. Any other learner waits until there is a quorum without it.
-    pub(super) fn epoch_accepted(&mut self, core: &mut Core, now: Now, link: LinkId, history: StateSummary) {
+    pub(super) fn epoch_accepted(&mut self, peer: &mut PeerState, now: Now, link: LinkId, history: StateSummary) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.stage = LearnerStage::Unsynced(history.zxid);
         if let Some(sid) = learner.sid {
@@ -192,15 +194,15 @@ impl Leader {
         let LeaderPhase::Establishment(Establishment { own, step: EstablishmentStep::Comparing { compared }, .. }) =
             &mut self.phase
         else {
-            self.settle_early_commits(core, now, link, history.zxid);
-            return self.synchronise_waiting(core);
+            self.settle_early_commits(peer, now, link, history.zxid);
+            return self.synchronise_waiting(peer);
         };
         // A learner that had accepted this epoch before sends the epoch -1, which is not valid.
         let is_covered = history.is_valid() && history <= *own;
         if is_covered && let Some(follower) = learner.follower() {
             compared.insert(follower);
         }
-        self.try_join(core, now);
+        self.try_join(peer, now);
     }
 
     /// Whether a learner cannot be part of the quorum that this leader waits for, although it has responded.
@@ -214,68 +216,68 @@ impl Leader {
     }
 
     /// Once a quorum has accepted the epoch, begins to join it and to synchronise the learners.
-    pub(super) fn try_join(&mut self, core: &mut Core, now: Now) {
+    pub(super) fn try_join(&mut self, peer: &mut PeerState, now: Now) {
         let LeaderPhase::Establishment(establishment) = &mut self.phase else { return };
         if let EstablishmentStep::Comparing { compared } = &establishment.step
-            && core.quorums().is_quorum(|sid| compared.contains(&sid))
+            && peer.quorums().is_quorum(|sid| compared.contains(&sid))
         {
             establishment.step = EstablishmentStep::Synchronising { synced: BTreeSet::new() };
             establishment.epoch.joined_at = now.instant;
-            establishment.extend(core, now);
+            establishment.extend(peer, now);
             let history = establishment.epoch.history.clone();
             let number = establishment.epoch.number;
-            core.apply_log(now);
-            self.inherit_unleased(core, now);
-            core.write_record(history, core.membership().configurations().cloned().collect());
-            core.disk_work(Output::WriteEpoch(EpochFile::Current, number));
-            self.synchronise_waiting(core);
+            peer.apply_log(now);
+            self.inherit_unleased(peer, now);
+            peer.write_record(history, peer.membership().configurations().cloned().collect());
+            peer.disk_work(Output::WriteEpoch(EpochFile::Current, number));
+            self.synchronise_waiting(peer);
         }
     }
 
     /// This leader's history and epoch are on a server's disk.
-    pub(super) fn history_acknowledged(&mut self, core: &mut Core, now: Now, follower: Option<Sid>) -> Outcome {
+    pub(super) fn history_acknowledged(&mut self, peer: &mut PeerState, now: Now, follower: Option<Sid>) -> Outcome {
         if let LeaderPhase::Establishment(establishment) = &mut self.phase
             && let EstablishmentStep::Synchronising { synced } = &mut establishment.step
             && let Some(follower) = follower
         {
             synced.insert(follower);
         }
-        self.try_begin(core, now)
+        self.try_begin(peer, now)
     }
 
     /// Begins to broadcast once a quorum has this leader's history.
-    pub(super) fn try_begin(&mut self, core: &mut Core, now: Now) -> Outcome {
+    pub(super) fn try_begin(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
         let LeaderPhase::Establishment(Establishment { epoch, step, .. }) = &mut self.phase else { return Ok(()) };
         let EstablishmentStep::Synchronising { synced } = step else { return Ok(()) };
-        if !core.quorums().is_quorum(|sid| synced.contains(&sid)) {
+        if !peer.quorums().is_quorum(|sid| synced.contains(&sid)) {
             return Ok(());
         }
         let epoch = std::mem::take(epoch);
-        self.phase = LeaderPhase::Broadcast(Box::new(Broadcast::begin(core, now, epoch)));
+        self.phase = LeaderPhase::Broadcast(Box::new(Broadcast::begin(peer, now, epoch)));
         for learner in self.learners.values_mut().filter(|learner| learner.stage == LearnerStage::Synced) {
-            learner.let_serve(core, now);
+            learner.let_serve(peer, now);
         }
         // The establishment may have taken longer than a lease lasts.
         self.confirmation.request();
-        self.report_status(core);
+        self.report_status(peer);
         if let Some(coordinator) = self.coordinator_mut() {
             // This must be the first txn: an Apache learner may already have a snapshot with its zxid.
-            coordinator.propose_nothing(core, now)?;
-            coordinator.close_orphans(core, now)?;
+            coordinator.propose_nothing(peer, now)?;
+            coordinator.close_orphans(peer, now)?;
         }
-        self.update_unleased(core, now);
-        self.synchronise_waiting(core);
+        self.update_unleased(peer, now);
+        self.synchronise_waiting(peer);
         Ok(())
     }
 }
 
 /// The configuration that an ensemble began with gets the first leader's epoch as its version. So it is newer than the
 /// configuration of a server that joins later (EN-31).
-fn name_first_configuration(core: &mut Core, epoch: Zxid) {
-    let membership = core.membership();
+fn name_first_configuration(peer: &mut PeerState, epoch: Zxid) {
+    let membership = peer.membership();
     if membership.committed().version() == 0 && membership.proposed().is_none() {
         let mut members = membership.committed().clone();
         members.set_version(epoch.0);
-        core.propose_members(members);
+        peer.propose_members(members);
     }
 }

@@ -8,8 +8,8 @@
 
 use super::{Leader, LeaderPhase};
 use crate::events::Event;
-use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::Outcome;
+use crate::replication::peer::state::PeerState;
 use crate::replication::peer::succession::{Succession, Successor, keeps_up, pause_max, recent_attempts};
 use crate::replication::zab::{MoveMessage, MoveRequest, Packet};
 use crate::time::{Instant, Now};
@@ -55,12 +55,12 @@ struct Asker {
 }
 
 impl Asker {
-    fn send_verdict(self, core: &mut Core, successor: Result<Sid, String>) {
+    fn send_verdict(self, peer: &mut PeerState, successor: Result<Sid, String>) {
         match self.link {
             Some(link) => {
-                core.outbox.send_to_learner(link, &Packet::Move(MoveMessage::Verdict(self.request, successor)))
+                peer.outbox.send_to_learner(link, &Packet::Move(MoveMessage::Verdict(self.request, successor)))
             }
-            None => core.report_verdict(self.request, successor),
+            None => peer.report_verdict(self.request, successor),
         }
     }
 }
@@ -83,17 +83,17 @@ impl Leader {
         if let Transfer::Paused(pause) = &mut self.broadcast_mut()?.transfer { Some(pause) } else { None }
     }
 
-    fn succession<'a>(&'a self, core: &'a Core, now: Now) -> Succession<'a> {
-        Succession { learners: &self.learners, core, now }
+    fn succession<'a>(&'a self, peer: &'a PeerState, now: Now) -> Succession<'a> {
+        Succession { learners: &self.learners, peer, now }
     }
 
     /// Why no hand-over can begin now, whatever the successor.
-    fn why_busy(&self, core: &Core) -> Option<&'static str> {
+    fn why_busy(&self, peer: &PeerState) -> Option<&'static str> {
         if self.epoch().is_none() {
             Some("the ensemble is electing a leader")
-        } else if core.stopping || self.is_handing_over() || !self.takes_writes() {
+        } else if peer.stopping || self.is_handing_over() || !self.takes_writes() {
             Some("the leader is already handing over or stepping down")
-        } else if core.membership().pending().is_some() {
+        } else if peer.membership().pending().is_some() {
             Some("a reconfiguration is in progress")
         } else {
             None
@@ -103,70 +103,70 @@ impl Leader {
     /// An operator wants another leader. `link` is the learner that has passed the request on.
     pub(in crate::replication::peer) fn move_asked(
         &mut self,
-        core: &mut Core,
+        peer: &mut PeerState,
         now: Now,
         request: MoveRequest,
         link: Option<LinkId>,
     ) {
         let asker = Asker { request, link };
-        if link.is_some_and(|link| !self.is_member(core, link)) {
-            return asker.send_verdict(core, Err("this server is not a member; ask one that is".to_owned()));
+        if link.is_some_and(|link| !self.is_member(peer, link)) {
+            return asker.send_verdict(peer, Err("this server is not a member; ask one that is".to_owned()));
         }
-        let successor = match self.why_busy(core) {
+        let successor = match self.why_busy(peer) {
             Some(reason) => Err(reason.to_owned()),
-            None if request.wanted == Some(core.me()) => Ok(core.me()),
-            None => self.succession(core, now).for_operator(request.wanted),
+            None if request.wanted == Some(peer.me()) => Ok(peer.me()),
+            None => self.succession(peer, now).for_operator(request.wanted),
         };
         if let Ok(successor) = successor
-            && successor != core.me()
+            && successor != peer.me()
             && !request.is_dry_run
         {
-            self.begin_pause(core, now, successor, Some(asker), "an operator has asked for it");
+            self.begin_pause(peer, now, successor, Some(asker), "an operator has asked for it");
         }
-        asker.send_verdict(core, successor);
+        asker.send_verdict(peer, successor);
     }
 
     /// Begins to hand over if another server is preferred. It is called with every heartbeat.
-    pub(super) fn consider_moving(&mut self, core: &mut Core, now: Now) {
+    pub(super) fn consider_moving(&mut self, peer: &mut PeerState, now: Now) {
         for learner in self.learners.values_mut() {
-            if keeps_up(learner, core, now) {
+            if keeps_up(learner, peer, now) {
                 learner.steady_since.get_or_insert(now.instant);
             } else {
                 learner.steady_since = None;
             }
         }
-        if self.why_busy(core).is_none()
-            && let Some(successor) = self.succession(core, now).preferred()
+        if self.why_busy(peer).is_none()
+            && let Some(successor) = self.succession(peer, now).preferred()
         {
             // Every attempt counts as a failure, so that a successor which does not last is tried less and less often.
-            let mut attempts = recent_attempts(core, now, successor);
+            let mut attempts = recent_attempts(peer, now, successor);
             attempts.fail(now.instant);
-            core.attempts.insert(successor, attempts);
-            let is_draining = core.is_draining(core.me());
+            peer.attempts.insert(successor, attempts);
+            let is_draining = peer.is_draining(peer.me());
             let reason = if is_draining { "this server is draining" } else { "it has a higher leaderPriority" };
-            self.begin_pause(core, now, successor, None, reason);
+            self.begin_pause(peer, now, successor, None, reason);
         }
     }
 
-    fn begin_pause(&mut self, core: &mut Core, now: Now, successor: Sid, asker: Option<Asker>, reason: &str) {
+    fn begin_pause(&mut self, peer: &mut PeerState, now: Now, successor: Sid, asker: Option<Asker>, reason: &str) {
         Event::HandOverBegan { successor: successor.0, reason }.report();
         let round = self.confirmation.request();
-        let until = now.instant + pause_max(core);
+        let until = now.instant + pause_max(peer);
         self.set_transfer(Transfer::Paused(Pause { successor, round, until, asker, deferred: Vec::new() }));
     }
 
     /// Once nothing is in flight and the successor has everything, tells the learners that run zkd whom to follow now. Apache
     /// servers find out by an election.
-    pub(in crate::replication::peer) fn hand_over(&mut self, core: &mut Core, now: Now) {
-        let stays = !core.stopping;
+    pub(in crate::replication::peer) fn hand_over(&mut self, peer: &mut PeerState, now: Now) {
+        let stays = !peer.stopping;
         let successor = match self.transfer() {
             None | Some(Transfer::Ended) => return,
             Some(Transfer::NotBegun) if stays => return,
-            Some(Transfer::Paused(pause)) if stays => self.succession(core, now).for_move(pause.successor, pause.round),
-            Some(Transfer::NotBegun | Transfer::Paused(_)) => self.succession(core, now).for_stop(),
+            Some(Transfer::Paused(pause)) if stays => self.succession(peer, now).for_move(pause.successor, pause.round),
+            Some(Transfer::NotBegun | Transfer::Paused(_)) => self.succession(peer, now).for_stop(),
         };
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        let has_to_wait = broadcast.is_replaced() || !core.log.in_flight.is_empty();
+        let has_to_wait = broadcast.is_replaced() || !peer.log.in_flight.is_empty();
         match (successor, &mut broadcast.transfer) {
             // The pause is overdue now, so the next tick gives it up.
             (Successor::Nobody, Transfer::Paused(pause)) if stays => pause.until = now.instant,
@@ -178,12 +178,12 @@ impl Leader {
                 for learner in
                     self.learners.values().filter(|learner| learner.features.is_zkd() && learner.is_serving())
                 {
-                    core.outbox.send_to_learner(learner.link, &packet);
+                    peer.outbox.send_to_learner(learner.link, &packet);
                 }
                 broadcast.transfer = Transfer::Ended;
                 if stays {
                     // Closing the connections at once could discard the packet.
-                    broadcast.replace_by(successor, now.instant + core.heartbeat_interval());
+                    broadcast.replace_by(successor, now.instant + peer.heartbeat_interval());
                 } else {
                     Event::HandsOverToStop { successor: successor.0 }.report();
                 }
@@ -192,40 +192,40 @@ impl Leader {
     }
 
     /// Gives up a hand-over that takes too long or has lost its successor, and orders the requests that have waited.
-    pub(super) fn end_overdue_pause(&mut self, core: &mut Core, now: Now) -> Outcome {
+    pub(super) fn end_overdue_pause(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
         if self.pause_mut().is_none_or(|pause| now.instant < pause.until) {
             return Ok(());
         }
         let Some(Transfer::Paused(pause)) = self.set_transfer(Transfer::NotBegun) else { return Ok(()) };
         let sid = pause.successor.0;
-        let reason = match self.succession(core, now).for_move(pause.successor, pause.round) {
+        let reason = match self.succession(peer, now).for_move(pause.successor, pause.round) {
             Successor::Nobody => format!("server {sid} no longer follows the leader"),
             Successor::Ready(_) | Successor::NotYet => {
-                format!("server {sid} and a quorum did not catch up within {} ms", pause_max(core))
+                format!("server {sid} and a quorum did not catch up within {} ms", pause_max(peer))
             }
         };
         Event::HandOverFailed { reason: &reason }.report();
         if let Some(asker) = pause.asker {
-            asker.send_verdict(core, Err(reason));
+            asker.send_verdict(peer, Err(reason));
         }
-        let writes = std::mem::take(&mut core.clients.held.unsent);
+        let writes = std::mem::take(&mut peer.clients.held.unsent);
         if !writes.is_empty() {
-            self.writes(core, now, writes)?;
+            self.writes(peer, now, writes)?;
         }
         for DeferredRequest { link, packet } in pause.deferred {
             // A learner that has connected again relies on its earlier connection being void (C3).
             if self.learners.contains_key(&link) {
-                self.request(core, now, link, packet)?;
+                self.request(peer, now, link, packet)?;
             }
         }
         Ok(())
     }
 
     /// Whether this server can stop: nothing is in flight, and no learner has to hear anything more.
-    pub(in crate::replication::peer) fn can_stop(&self, core: &Core) -> bool {
+    pub(in crate::replication::peer) fn can_stop(&self, peer: &PeerState) -> bool {
         match self.transfer() {
             None => true,
-            Some(Transfer::Ended) => core.log.in_flight.is_empty(),
+            Some(Transfer::Ended) => peer.log.in_flight.is_empty(),
             Some(Transfer::NotBegun | Transfer::Paused(_)) => false,
         }
     }

@@ -3,20 +3,20 @@
 use std::collections::BTreeSet;
 
 use super::{Leader, LeaderPhase};
-use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::LearnerStage;
 use crate::replication::peer::role_status::Mode;
+use crate::replication::peer::state::PeerState;
 use crate::replication::zab::{HistoryState, Oracle};
 
 impl Leader {
     /// Panics if an invariant of the leader is broken.
-    pub(in crate::replication::peer) fn check_invariants(&self, core: &Core) {
-        let last = core.log.last;
-        let durable = core.log.durable.zxid();
-        let committed = core.log.committed;
+    pub(in crate::replication::peer) fn check_invariants(&self, peer: &PeerState) {
+        let last = peer.log.last;
+        let durable = peer.log.durable.zxid();
+        let committed = peer.log.committed;
 
         // Only a server with a known history is elected. It gives that history up only to yield to a member with data.
-        assert!(core.provenance.state == HistoryState::Known || self.yielding.is_some(), "a leader lacks its history");
+        assert!(peer.provenance.state == HistoryState::Known || self.yielding.is_some(), "a leader lacks its history");
         // A leader only appends to its log, and a flush covers nothing but what was appended.
         assert!(durable <= last, "the log is flushed up to {durable}, but ends at {last}");
         // Only a round that has begun can be answered.
@@ -29,7 +29,7 @@ impl Leader {
             if let Some(sid) = learner.sid {
                 assert!(admitted.insert(sid), "{sid:?} is admitted twice");
             }
-            let accepted = learner.accepted_id(learner.claimed_sid, core.membership());
+            let accepted = learner.accepted_id(learner.claimed_sid, peer.membership());
             assert!(learner.sid == accepted, "{:?} counts as {:?}", learner.proof, learner.sid);
             assert!(learner.answered_round <= round, "{:?} has answered a round that has not begun", learner.sid);
         }
@@ -56,19 +56,19 @@ impl Leader {
 
         // The epoch was chosen above this server's promise, and a leader makes no other promise.
         if let Some(epoch) = self.phase.epoch() {
-            assert!(core.epochs.accepted <= epoch.number, "epoch {} is led after {:?}", epoch.number, core.epochs);
+            assert!(peer.epochs.accepted <= epoch.number, "epoch {} is led after {:?}", epoch.number, peer.epochs);
         }
 
         let LeaderPhase::Broadcast(broadcast) = &self.phase else {
             // Until a quorum has this leader's history, it neither serves nor proposes, and lets no follower commit.
-            assert!(core.role_status.mode == Mode::Looking, "a leader serves before its epoch has begun");
+            assert!(peer.role_status.mode == Mode::Looking, "a leader serves before its epoch has begun");
             assert!(self.announced.is_empty(), "FLUSHED was sent before the epoch has begun");
             assert!(durable == last, "txns up to {last} are logged before the epoch has begun");
             return;
         };
         let epoch_start = broadcast.epoch.zxid();
         let proposed = broadcast.proposed;
-        assert!(core.role_status.epoch == broadcast.epoch.number, "a leader reports another epoch than its own");
+        assert!(peer.role_status.epoch == broadcast.epoch.number, "a leader reports another epoch than its own");
 
         // Every input ends with sending the new proposals, and they all belong to this epoch.
         assert!(proposed == last.max(epoch_start), "{proposed} is proposed, but the log ends at {last}");
@@ -76,7 +76,7 @@ impl Leader {
         // Beginning the epoch commits the history before it. After that, only proposals are committed, and only then applied.
         assert!(epoch_start <= committed, "the epoch of {epoch_start} has begun, but only {committed} is committed");
         assert!(committed <= proposed, "{committed} is committed, but only {proposed} is proposed");
-        let applied = core.database.read().last_zxid();
+        let applied = peer.database.read().last_zxid();
         assert!(applied <= committed, "{applied} is applied, but only {committed} is committed");
 
         // An ACK of a txn that was never proposed is ignored.
@@ -85,7 +85,7 @@ impl Leader {
         }
         // Every ACK is followed by a commit, so nothing that a quorum has acknowledged waits. The converse holds only at the
         // moment of the commit, because the ACKs of a follower are forgotten when it disconnects.
-        if let Some(acknowledged) = self.acks.committed(core.membership(), Oracle::Absent) {
+        if let Some(acknowledged) = self.acks.committed(peer.membership(), Oracle::Absent) {
             assert!(acknowledged <= proposed, "a quorum has acknowledged {acknowledged} of {proposed}");
             assert!(acknowledged <= committed || !self.takes_writes(), "{acknowledged} has a quorum and no commit");
         }

@@ -1,10 +1,12 @@
 //! When a leader steps down without waiting for a timeout: it can no longer reach a quorum, or it yields to a member whose
 //! data it lacks (rules E7 and D4 of docs/replication.md).
 
+use tracing::error;
+
 use super::{Leader, LeaderPhase};
 use crate::metrics::Counter;
-use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::{Leave, Outcome};
+use crate::replication::peer::state::PeerState;
 use crate::replication::zab::{Election, HistoryState, Packet};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::{LinkId, Sid, Zxid};
@@ -23,16 +25,16 @@ pub(super) struct Yielding {
 
 impl Leader {
     /// REFUSE: a learner has txns up to `last` in a history that has diverged from this leader's.
-    pub(super) fn refused(&mut self, core: &mut Core, now: Now, link: LinkId, last: Zxid) {
+    pub(super) fn refused(&mut self, peer: &mut PeerState, now: Now, link: LinkId, last: Zxid) {
         let Some(learner) = self.learners.get(&link) else { return };
         let member = learner.claimed_sid.map_or(0, |sid| sid.0);
         let follower = learner.follower();
-        self.close(core, link, "it refuses to follow this leader");
+        self.close(peer, link, "it refuses to follow this leader");
         if let Some(follower) = follower
-            && core.membership().may_lead(follower)
-            && core.is_untouched()
+            && peer.membership().may_lead(follower)
+            && peer.is_untouched()
         {
-            self.yield_to(core, now, follower, last);
+            self.yield_to(peer, now, follower, last);
             return;
         }
         error!(
@@ -44,17 +46,22 @@ impl Leader {
     }
 
     /// Begins to step down for a member that has txns up to `last`.
-    fn yield_to(&mut self, core: &mut Core, now: Now, member: Sid, last: Zxid) {
-        core.provenance.state = HistoryState::Replaceable;
+    fn yield_to(&mut self, peer: &mut PeerState, now: Now, member: Sid, last: Zxid) {
+        peer.provenance.state = HistoryState::Replaceable;
         self.yielding.get_or_insert(Yielding { member, last, until: now.instant + YIELD_TIMEOUT });
         // Otherwise the learners would elect one of themselves, with the same history.
         for learner in self.learners.values().filter(|learner| learner.features.is_zkd()) {
-            core.outbox.send_to_learner(learner.link, &Packet::Refuse(last));
+            peer.outbox.send_to_learner(learner.link, &Packet::Refuse(last));
         }
     }
 
     /// Ends the role if there is nothing left to wait for.
-    pub(in crate::replication::peer) fn check_support(&self, core: &Core, now: Now, election: &Election) -> Outcome {
+    pub(in crate::replication::peer) fn check_support(
+        &self,
+        peer: &PeerState,
+        now: Now,
+        election: &Election,
+    ) -> Outcome {
         if let Some(Yielding { member, last, until }) = self.yielding {
             if now.instant < until && self.learners.values().any(|learner| learner.features.is_zkd()) {
                 return Ok(());
@@ -76,10 +83,10 @@ impl Leader {
                 may_connect && now.instant < self.supporters_expected_until
             }
         };
-        if core.quorums().is_quorum(|sid| sid == core.me() || may_join(sid)) {
+        if peer.quorums().is_quorum(|sid| sid == peer.me() || may_join(sid)) {
             return Ok(());
         }
-        core.config.metrics.count(Counter::quit_leading_due_to_disloyal_voter, 1);
+        peer.config.metrics.count(Counter::quit_leading_due_to_disloyal_voter, 1);
         Err(Leave::because("too few servers can still follow this one to form a quorum"))
     }
 }

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Leader;
 use crate::database::session::Session;
-use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::LearnerStage;
+use crate::replication::peer::state::PeerState;
 use crate::time::{Instant, Now};
 use crate::wire::ids::{LinkId, SessionId, Sid, Zxid};
 
@@ -61,35 +61,35 @@ impl Unleased {
 
 impl Leader {
     /// Takes over the last leader's list when the epoch is claimed. Without one, any member may be serving.
-    pub(super) fn inherit_unleased(&mut self, core: &mut Core, now: Now) {
+    pub(super) fn inherit_unleased(&mut self, peer: &mut PeerState, now: Now) {
         // The last leader has lost its quorum by now. It, an observer master and a learner each take `syncLimit` to notice.
-        let hops = 2 + u64::from(core.quorum().observer_master_port.is_some());
-        let end = now.instant + hops * core.sync_limit() + core.config.settings.tick();
-        let members = core.membership().configurations().flat_map(|members| members.servers());
+        let hops = 2 + u64::from(peer.quorum().observer_master_port.is_some());
+        let end = now.instant + hops * peer.sync_limit() + peer.config.settings.tick();
+        let members = peer.membership().configurations().flat_map(|members| members.servers());
         let everybody = members.map(|(sid, _)| (sid, OPEN_ENDED)).collect();
-        let mut list = core.provenance.unleased.take().unwrap_or(everybody);
+        let mut list = peer.provenance.unleased.take().unwrap_or(everybody);
         let has_accepted_epoch = |sid| {
             self.learners.values().any(|learner| learner.sid == Some(sid) && learner.stage > LearnerStage::EpochSent)
         };
-        let is_here = |sid| sid == core.me() || has_accepted_epoch(sid);
+        let is_here = |sid| sid == peer.me() || has_accepted_epoch(sid);
         // A quorum without an epoch shows that there has been no leader: the sessions are a standalone server's.
-        let is_needed = core.epochs.current > 0 && !core.database.read().sessions().is_empty();
+        let is_needed = peer.epochs.current > 0 && !peer.database.read().sessions().is_empty();
         list.retain(|sid, until| is_needed && !is_here(*sid) && *until > now.instant);
         for until in list.values_mut() {
             *until = end.min(*until);
         }
-        core.provenance.unleased = Some(list.clone());
+        peer.provenance.unleased = Some(list.clone());
         self.unleased.inherited = list;
     }
 
     /// Updates the list. If it has changed, stores it and sends it to the learners.
-    pub(super) fn update_unleased(&mut self, core: &mut Core, now: Now) {
+    pub(super) fn update_unleased(&mut self, peer: &mut PeerState, now: Now) {
         if self.epoch().is_none() {
             return;
         }
         let unleased = &mut self.unleased;
         let serving = || self.learners.values().filter(|learner| learner.is_serving());
-        let end = now.instant + core.sync_limit() + core.config.settings.tick();
+        let end = now.instant + peer.sync_limit() + peer.config.settings.tick();
         // Every learner gets an end, and those that are still connected lose it again. So one that has left keeps its first end.
         for until in unleased.direct.values_mut() {
             *until = end.min(*until);
@@ -100,24 +100,24 @@ impl Leader {
             timed.retain(|_, until| *until > now.instant);
         }
         // An older observer master does not say who learns from it.
-        let has_older_master = core.quorum().observer_master_port.is_some()
+        let has_older_master = peer.quorum().observer_master_port.is_some()
             && serving().any(|learner| !learner.is_observer() && !learner.features.tracks_unleased());
         if has_older_master {
-            let members = core.members();
+            let members = peer.members();
             unleased.relayed.extend(members.servers().map(|(sid, _)| sid).filter(|sid| members.is_observer(*sid)));
         }
         let list = unleased.list();
-        let before = core.provenance.unleased.as_ref();
+        let before = peer.provenance.unleased.as_ref();
         if before == Some(&list) {
             return;
         }
         let is_new_or_extended = |(sid, until)| before.and_then(|before| before.get(sid)) < Some(until);
         if list.iter().any(is_new_or_extended) {
-            unleased.barrier = Zxid(core.log.last.0 + 1);
+            unleased.barrier = Zxid(peer.log.last.0 + 1);
         }
-        core.store_unleased(list);
+        peer.store_unleased(list);
         for learner in self.learners.values().filter(|learner| learner.stage > LearnerStage::EpochSent) {
-            learner.send_unleased(core);
+            learner.send_unleased(peer);
         }
     }
 
@@ -134,11 +134,11 @@ impl Leader {
     }
 
     /// An observer master says that these observers without leases learn from it.
-    pub(super) fn note_relayed(&mut self, core: &mut Core, now: Now, observers: &[(Sid, u64)]) {
+    pub(super) fn note_relayed(&mut self, peer: &mut PeerState, now: Now, observers: &[(Sid, u64)]) {
         for &(sid, _) in observers {
             self.unleased.connected(sid);
             self.unleased.relayed.insert(sid);
         }
-        self.update_unleased(core, now);
+        self.update_unleased(peer, now);
     }
 }

@@ -4,7 +4,7 @@
 //! Each learner tells its leader the cards that it knows, and the leader tells its learners. So the card of a member that is down
 //! outlasts a change of leader, and a rolling restart of the others.
 
-use super::Core;
+use super::PeerState;
 use crate::replication::zab::{MemberCard, Packet, Rank};
 use crate::wire::ids::Sid;
 
@@ -17,7 +17,7 @@ pub(crate) enum CardSource {
     Learner,
 }
 
-impl Core {
+impl PeerState {
     /// The last known card of a server.
     pub(crate) fn card(&self, sid: Sid) -> Option<&MemberCard> {
         self.cards.get(&sid)

@@ -3,7 +3,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::Core;
+use tracing::{info, warn};
+
+use super::PeerState;
 use super::held::HeldClients;
 use crate::database::pipeline::{ClientConnection, ForwardedRequests, InFlightItem, Origin, SessionRequest};
 use crate::database::session::Heartbeat;
@@ -69,7 +71,7 @@ impl ConnectedClients {
     }
 }
 
-impl Core {
+impl PeerState {
     /// Closes a client's connection after everything that was sent on it.
     pub(crate) fn close_connection(&mut self, connection: ConnectionId) {
         if let Some(connection) = self.clients.connections.remove(connection) {

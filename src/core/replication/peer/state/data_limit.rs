@@ -3,7 +3,7 @@
 //! Each learner tells its leader the limits that it knows, and the leader tells its learners. So the limit of a voter that is down
 //! outlasts a change of leader, and the voter can come back.
 
-use super::Core;
+use super::PeerState;
 use crate::config::DataLimit;
 use crate::replication::zab::{Ensemble, Packet};
 use crate::wire::ids::Sid;
@@ -21,7 +21,7 @@ pub struct VoterTooSmall {
     tree_bytes: u64,
 }
 
-impl Core {
+impl PeerState {
     /// This server begins to serve with the tree that it has now, which may raise its limit until it stops.
     pub(crate) fn fit_data_limit_to_tree(&mut self) {
         let bytes = self.database.read().tree().memory_bytes();

@@ -9,8 +9,9 @@ use std::hash::BuildHasher;
 
 use bytes::Bytes;
 use foldhash::quality::FixedState;
+use tracing::error;
 
-use super::Core;
+use super::PeerState;
 use crate::backoff::Backoff;
 use crate::database::pipeline::DatabaseBuilder;
 use crate::database::tree::{Tree, ZnodeRef};
@@ -120,7 +121,7 @@ impl Provenance {
     }
 }
 
-impl Core {
+impl PeerState {
     /// Everything up to `upto` is committed. Only txns in the log are considered: the beginning of an epoch is not a txn.
     pub(crate) fn note_committed(&mut self, upto: Zxid) {
         let known = upto.min(self.log.last);

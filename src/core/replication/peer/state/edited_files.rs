@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::Core;
+use super::PeerState;
 use crate::config::is_toml;
 use crate::database::storage::epochs::is_epoch_of_restore;
 use crate::replication::peer::can_be_repaired;
@@ -21,7 +21,7 @@ struct Stored {
     is_committed: bool,
 }
 
-impl Core {
+impl PeerState {
     /// Finds out the members at the start of the server.
     pub(crate) fn recover_members(&mut self, now: Now) {
         if self.reconfigures() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Core;
+use super::PeerState;
 use super::pauses::Pauses;
 use crate::backoff::Backoff;
 use crate::time::{Instant, Millis, Now, SessionTimeout};
@@ -117,7 +117,7 @@ impl FailureDetector {
     }
 }
 
-impl Core {
+impl PeerState {
     /// How long a serving zkd leader, or its quorum, may be silent at present.
     pub(crate) fn silence_max(&self) -> Millis {
         let detector = &self.detector;

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Core;
+use super::PeerState;
 use crate::database::pipeline::{ClientConnection, ConnectionPhase, Origin, WriteRequest};
 use crate::database::session::Heartbeat;
 use crate::events::Event;
@@ -75,13 +75,13 @@ impl HeldClients {
         self.connections.get(&session).is_some_and(|held| held.id == connection.id)
     }
 
-    /// When [`Core::expire_held`] is due.
+    /// When [`PeerState::expire_held`] is due.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.deadlines.first().map(|(at, _)| *at)
     }
 }
 
-impl Core {
+impl PeerState {
     /// A role has ended: holds the connections that can be resumed, and closes the others. `local` are the role's local sessions.
     pub(crate) fn hold_clients(&mut self, now: Now, local: Option<LocalSessions>, upstream: Upstream) {
         let _role_has_ended = self.apply(now, self.log.committed, &[]);

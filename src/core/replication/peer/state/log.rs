@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 
-use super::Core;
+use super::PeerState;
 use crate::database::pipeline::{Applied, InFlight, InFlightItem, Origin, SyncBarrier};
 use crate::database::storage::Durable;
 use crate::metrics::{AdvancedSummary, BasicSummary, SampleBatch};
@@ -55,7 +55,7 @@ impl LogTail {
     }
 }
 
-impl Core {
+impl PeerState {
     /// Whether txns and snapshots go to disk now. An observer may work without (EN-23).
     pub(crate) fn keeps_log(&self) -> bool {
         self.wants_log() && !self.snapshots.has_unlogged

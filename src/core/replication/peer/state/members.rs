@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use tracing::{info, warn};
 
-use super::{Core, OracleAnswer};
+use super::{OracleAnswer, PeerState};
 use crate::config::{ServerAddress, ServerSpec};
 use crate::events::Event;
 use crate::replication::peer::Output;
@@ -87,7 +88,7 @@ impl Members {
     }
 }
 
-impl Core {
+impl PeerState {
     /// The members of the ensemble. Must not be called on a standalone server.
     pub(crate) fn membership(&self) -> &Membership {
         match &self.members.membership {

@@ -1,7 +1,7 @@
 //! The state that a server keeps across roles. Each subject has a file here, with its state and the methods that change it.
 
 mod cards;
-mod clients;
+mod connections;
 mod data_limit;
 mod divergence;
 mod edited_files;
@@ -20,20 +20,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) use self::cards::CardSource;
-pub(super) use self::clients::{ServiceMode, is_claim};
+use self::connections::ConnectedClients;
+pub(super) use self::connections::{ServiceMode, is_claim};
 pub use self::data_limit::VoterTooSmall;
-pub(super) use self::held::{HeldSession, Upstream};
-pub use self::log::ProposalSizes;
-pub(super) use self::log::txn_age;
-pub use self::oracle::OracleAnswer;
-pub use self::repair::RepairState;
-
-use self::clients::ConnectedClients;
 use self::divergence::Provenance;
 use self::failure_detector::FailureDetector;
+pub(super) use self::held::{HeldSession, Upstream};
 use self::log::LogTail;
+pub use self::log::ProposalSizes;
+pub(super) use self::log::txn_age;
 use self::members::Members;
+pub use self::oracle::OracleAnswer;
 use self::pauses::Pauses;
+pub use self::repair::RepairState;
 use self::repair::Repairs;
 use self::snapshot_schedule::{SnapshotConfig, SnapshotSchedule};
 use self::snapshots::Snapshots;
@@ -59,7 +58,7 @@ const HEARTBEATS_PER_TIMEOUT: u64 = 6;
 
 /// What a server keeps in every role.
 #[derive(Debug)]
-pub(super) struct Core {
+pub(super) struct PeerState {
     pub(super) config: PeerConfig,
     pub(super) database: SharedDatabase,
     pub(super) log: LogTail,
@@ -92,7 +91,7 @@ pub(super) struct Core {
     pub(super) outbox: Outbox,
 }
 
-impl Core {
+impl PeerState {
     pub(super) fn new(config: PeerConfig, recovered_state: RecoveredState, now: Now) -> Self {
         let RecoveredState { database, history, durable, replayed_txns, epochs, committed, record } = recovered_state;
         let ensemble = config.ensemble.as_ref();
@@ -100,7 +99,7 @@ impl Core {
         // A standalone server has no learners to keep txns for.
         let recent = History::new(if ensemble.is_some() { config.settings.quorum.commit_log_count } else { 0 });
         database.write().configure(Arc::clone(&config.settings));
-        let mut core = Self {
+        let mut peer = Self {
             log: LogTail::new(recent.keep_at_most(config.limits.history_bytes_max), history, durable),
             snapshots: Snapshots::new(SnapshotSchedule::new(
                 SnapshotConfig::of(&config.settings),
@@ -129,12 +128,12 @@ impl Core {
             role_status: RoleStatus::default(),
             outbox: Outbox::default(),
         };
-        core.note_committed(committed);
-        core.doubt_outdated_record();
-        core.infer_committed();
-        core.recover_members(now);
-        core.fit_data_limit_to_tree();
-        core
+        peer.note_committed(committed);
+        peer.doubt_outdated_record();
+        peer.infer_committed();
+        peer.recover_members(now);
+        peer.fit_data_limit_to_tree();
+        peer
     }
 
     pub(super) const fn me(&self) -> Sid {
@@ -155,7 +154,7 @@ impl Core {
         Some(of_last_role.unwrap_or_else(|| LocalSessions::new(self)))
     }
 
-    /// `peerTimeoutMs`: the least that [`Core::silence_max`] can be.
+    /// `peerTimeoutMs`: the least that [`PeerState::silence_max`] can be.
     pub(super) fn peer_timeout(&self) -> Millis {
         if self.config.ensemble.is_none() {
             return HEARTBEATS_PER_TIMEOUT * HEARTBEAT_MAX;
@@ -256,7 +255,7 @@ impl Core {
         LinkId(self.next_link)
     }
 
-    /// Begins work on disk. [`Core::disk_work_done`] has to follow.
+    /// Begins work on disk. [`PeerState::disk_work_done`] has to follow.
     pub(super) fn disk_work(&mut self, output: Output) {
         self.disk_work += 1;
         self.outbox.after_log(output);

@@ -4,7 +4,9 @@
 //! No write is lost if it never allows both, and if it turns from one server to the other only after both have served together.
 //! The servers cannot check that: neither knows what the other has done while they were apart.
 
-use super::Core;
+use tracing::info;
+
+use super::PeerState;
 use crate::replication::zab::Oracle;
 use crate::time::{Instant, Now};
 
@@ -26,7 +28,7 @@ impl OracleAnswer {
     }
 }
 
-impl Core {
+impl PeerState {
     /// What the oracle's last answer means for quorums.
     pub(crate) fn oracle(&self) -> Oracle {
         if self.members.oracle_answer.is_none() || self.members().voters().count() != 2 {

@@ -5,7 +5,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::Core;
+use tracing::{error, warn};
+
+use super::PeerState;
 use crate::database::storage::epochs::EpochFile;
 use crate::database::storage::remains::Remains;
 use crate::database::storage::repair::{Damage, RepairCause, RepairHistory, RepairStep};
@@ -57,7 +59,7 @@ pub(crate) struct Repairs {
     reported_until: Option<Instant>,
 }
 
-impl Core {
+impl PeerState {
     pub(crate) fn set_repair_state(&mut self, now: Now, state: RepairState) {
         let RepairState { is_enabled, history, damage, committed, is_tree_suspect } = state;
         self.repairs = Repairs { is_enabled, history, ..Repairs::default() };

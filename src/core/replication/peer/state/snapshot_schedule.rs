@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::Core;
+use super::PeerState;
 use crate::config::Config;
 use crate::replication::zab::HistoryState;
 use crate::time::{Instant, Millis};
@@ -167,7 +167,7 @@ impl SnapshotSchedule {
     }
 }
 
-impl Core {
+impl PeerState {
     /// A snapshot is due after `bytes` of txns at the latest.
     pub(crate) fn limit_log(&mut self, bytes: u64) {
         self.snapshots.schedule.space_limit = bytes;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Core;
+use super::PeerState;
 use super::divergence::TopZnodes;
 use super::snapshot_schedule::SnapshotSchedule;
 use crate::database::pipeline::{Database, DatabaseBuilder, ForwardedRequests, InFlight};
@@ -107,7 +107,7 @@ impl Snapshots {
     }
 }
 
-impl Core {
+impl PeerState {
     /// If this server serves and a snapshot is due, begins it without waiting for the next txn.
     pub(crate) fn begin_due_snapshot(&mut self) {
         if !self.snapshots.schedule.is_due() {

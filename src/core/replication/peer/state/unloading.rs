@@ -3,13 +3,15 @@
 //! The files do not change, so the server still has its history. If the role ends without a replacement, the server loads the
 //! database from them before it votes again, as after a restart. Until then it writes no snapshot and has no clients.
 
-use super::Core;
+use tracing::info;
+
+use super::PeerState;
 use super::divergence::TopZnodes;
 use crate::database::pipeline::InFlight;
 use crate::replication::peer::Output;
 use crate::wire::ids::Zxid;
 
-impl Core {
+impl PeerState {
     pub(crate) const fn has_tree(&self) -> bool {
         self.snapshots.unloaded.is_none()
     }

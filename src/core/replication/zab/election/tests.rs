@@ -1,4 +1,4 @@
-//! Elections among servers whose messages arrive at once. `tests/simulation/search` tries other orders.
+//! Elections among servers whose messages arrive at once. `src/core/tests/simulation/search` tries other orders.
 
 use super::*;
 use crate::config::ServerSpec;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use model::Model;
 use serde_json::Value;
-use zkd_core::database::storage::compression::Compression;
+use zkd_core::config::Compression;
 use zkd_core::database::storage::log_files::list_logs;
 use zkd_core::database::storage::recovery::{
     DatabaseOrigin, Recovered, RecoveryError, RecoveryNote, RecoveryOptions, RecoveryTarget, recover,

@@ -6,10 +6,10 @@ use std::net::IpAddr;
 
 use x509_parser::asn1_rs::{Any, Class, FromDer, Tag};
 use x509_parser::extensions::{GeneralName, ParsedExtension};
+use zkd_core::replication::zab::name_matches;
 
 use super::certificate::{Certificate, NAME_CONSTRAINTS, number};
 use super::{COMPARISONS_MAX, CertificateFault, ShownBy};
-use crate::replication::zab::name_matches;
 use crate::security::tls::certificate_names::{
     CanonicalName, common_name, for_message, has_alternative_hosts, ip, printable,
 };

@@ -1,6 +1,7 @@
+use zkd_core::config::ClientIdentity;
+
 use super::test_chains::*;
 use super::*;
-use crate::config::ClientIdentity;
 use crate::security::tls::certificate_names::{client_id, is_for_host};
 
 /// `accepted`, or the message.

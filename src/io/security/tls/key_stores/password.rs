@@ -21,7 +21,7 @@ pub(super) fn passwords_in(file: &[u8]) -> Vec<Zeroizing<String>> {
     passwords
 }
 
-/// Decodes like [`crate::config::decode`], but keeps every character and leaves no copy behind.
+/// Decodes like [`zkd_core::config::decode`], but keeps every character and leaves no copy behind.
 fn decode(file: &[u8]) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(2 * file.len()));
     let unit: Option<fn([u8; 2]) -> u16> = match file {

@@ -7,15 +7,15 @@ use base64::prelude::BASE64_STANDARD;
 use der::oid::ObjectIdentifier;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
+use zkd_core::config::{Secret, SettingSource};
 
 use super::ber::{EXPLICIT, IMPLICIT, OCTET_STRING, SET};
 use super::*;
-use crate::config::{Secret, SettingSource};
 
 const DATA: &str = "1.2.840.113549.1.7.1";
 
 fn fixture(name: &str) -> Vec<u8> {
-    fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/tls").join(name)).unwrap()
+    fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/tls").join(name)).unwrap()
 }
 
 fn text(name: &str) -> String {

@@ -1,6 +1,7 @@
 use std::fs;
 use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
 
 use rustls::crypto::aws_lc_rs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -14,7 +15,7 @@ use crate::security::tls::key_stores::read_pem;
 const NOW_S: i64 = 1_893_456_000;
 
 fn file(name: &str) -> Vec<u8> {
-    fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/tls/revocation").join(name))
+    fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/tls/revocation").join(name))
         .expect("a file of the tests")
 }
 

@@ -1,13 +1,14 @@
 //! What this member lets anybody do without a login. It cannot see firewalls, so it goes by its settings and its ACL of `/`.
 
-use crate::client::api::access::{AccessQuestion, Opening};
-use crate::config::{ClientAuth, Config, HostPort, is_loopback};
-use crate::database::auth::Identity;
-use crate::database::tree::ZnodeRef;
-use crate::server::admin::http::{hears_strangers, lets_strangers_download};
-use crate::server::admin::member_info::{client_ports, non_members};
-use crate::server::admin::view::ServerView;
-use crate::wire::proto::Perms;
+use zkd_client::admin_api::access::{AccessQuestion, Opening};
+use zkd_core::config::{ClientAuth, Config, HostPort, is_loopback};
+use zkd_core::database::auth::Identity;
+use zkd_core::database::tree::ZnodeRef;
+use zkd_core::wire::proto::Perms;
+
+use crate::admin::http::{hears_strangers, lets_strangers_download};
+use crate::admin::member_info::{client_ports, non_members};
+use crate::admin::view::ServerView;
 
 pub(super) async fn of_member(view: &ServerView) -> Vec<Opening> {
     let config = view.settings.get();

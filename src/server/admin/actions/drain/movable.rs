@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 use tokio::time::{Instant, sleep_until};
+use zkd_core::database::pipeline::ClientConnection;
+use zkd_core::database::tree::Tree;
+use zkd_core::time::{self, Millis};
+use zkd_core::wire::ids::SessionId;
 
 use super::super::sessions::{SESSIONS_AT_ONCE, connected_here};
-use crate::database::pipeline::ClientConnection;
-use crate::database::tree::Tree;
-use crate::server::admin::view::ServerView;
-use crate::time::{self, Millis};
-use crate::wire::ids::SessionId;
+use crate::admin::view::ServerView;
 
 /// Java's client waits for up to 2 s before it reconnects, so a session with a shorter timeout than this may expire.
 const TIMEOUT_MIN: Millis = Millis(2500);

@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
+use zkd_client::admin_api::overview::Overview;
+use zkd_core::events::Event;
+use zkd_core::operations::drain::{DrainStep, DrainSteps};
+use zkd_core::replication::peer::Mode;
+use zkd_core::wire::ids::SessionId;
+use zkd_io::net::{Departure, DepartureState};
 
 use super::super::sessions::{SESSIONS_AT_ONCE, connected_at, connected_here};
 use super::super::survey::{destinations, liveness};
 use super::movable::{ClosingPace, PresentClient, present_clients};
-use crate::client::overview::Overview;
-use crate::events::Event;
-use crate::net::{Departure, DepartureState};
-use crate::operations::drain::{DrainStep, DrainSteps};
-use crate::replication::peer::Mode;
-use crate::server::admin::view::ServerView;
-use crate::wire::ids::SessionId;
+use crate::admin::view::ServerView;
 
 /// How often the clients are listed and the other members are asked.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);

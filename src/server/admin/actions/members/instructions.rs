@@ -1,10 +1,10 @@
 //! What the operator has to do: set up a new server, retire an old one, or change the static configuration.
 
-use crate::config::ServerSpec;
-use crate::operations::health::{Liveness, failures_tolerated};
-use crate::operations::member_change::{MemberChange, entries, host_of, id_list};
-use crate::replication::zab::Ensemble;
-use crate::wire::ids::Sid;
+use zkd_core::config::ServerSpec;
+use zkd_core::operations::health::{Liveness, failures_tolerated};
+use zkd_core::operations::member_change::{MemberChange, entries, host_of, id_list};
+use zkd_core::replication::zab::Ensemble;
+use zkd_core::wire::ids::Sid;
 
 /// How to start `new`, with these `lines` in its zoo.cfg.
 fn set_up(new: &ServerSpec, lines: &[String]) -> String {

@@ -1,15 +1,16 @@
 //! The route `members`: the configuration, and the state of each member.
 
+use zkd_client::admin_api::overview::{Absence, Endpoint, Member, Overview};
+use zkd_client::admin_api::{ListMembers, ListedMember, MemberList};
+use zkd_core::config::{ServerAddress, ServerRole, ServerSpec, is_wildcard};
+use zkd_core::operations::health::Liveness;
+use zkd_core::operations::member_change::host_of;
+use zkd_core::wire::ids::Sid;
+
 use super::super::survey::{committed, liveness};
 use super::super::{ActionCall, ApiResult};
-use crate::client::api::{ListMembers, ListedMember, MemberList};
-use crate::client::overview::{Absence, Endpoint, Member, Overview};
-use crate::config::{ServerAddress, ServerRole, ServerSpec, is_wildcard};
-use crate::operations::health::Liveness;
-use crate::operations::member_change::host_of;
-use crate::wire::ids::Sid;
 
-pub(in crate::server::admin) async fn run(call: &ActionCall, _: ListMembers) -> ApiResult<MemberList> {
+pub(in crate::admin) async fn run(call: &ActionCall, _: ListMembers) -> ApiResult<MemberList> {
     let (Some(me), settings) = (call.view.info.my_id, call.view.settings.get()) else {
         let message = "This is a standalone server: it has no members.".to_owned();
         return Ok(MemberList { message, ..MemberList::default() });

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::client::overview::Overview;
-use crate::config::ServerSpec;
-use crate::operations::member_change::host_of;
-use crate::server::admin::view::ServerView;
-use crate::terminal::shell_word::quoted;
-use crate::wire::ids::Sid;
+use zkd_client::admin_api::overview::Overview;
+use zkd_core::config::ServerSpec;
+use zkd_core::operations::member_change::host_of;
+use zkd_core::wire::ids::Sid;
+use zkd_io::terminal::shell_word::quoted;
+
+use crate::admin::view::ServerView;
 
 /// The last step of a change that retires `old`. `overview` is from before the change.
 pub(super) fn step(view: &ServerView, overview: &Overview, old: &ServerSpec) -> String {

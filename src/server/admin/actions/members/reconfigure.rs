@@ -4,21 +4,21 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use zkd_client::ClientError;
+use zkd_client::admin_api::overview::{Member, MemberInfo};
+use zkd_core::operations::member_change::{MemberChange, entries};
+use zkd_core::operations::member_steps::{ChangeStep, ChangeSteps};
+use zkd_core::replication::peer::Mode;
+use zkd_core::replication::zab::Ensemble;
+use zkd_core::wire::ids::Sid;
+use zkd_core::wire::proto::ErrorCode;
+use zkd_io::net::OwnRights;
 
 use super::super::survey::{committed, liveness};
 use super::super::{ActionCall, ApiError};
 use super::instructions::start_observer;
-use crate::client::ClientError;
-use crate::client::overview::{Member, MemberInfo};
-use crate::net::OwnRights;
-use crate::operations::member_change::{MemberChange, entries};
-use crate::operations::member_steps::{ChangeStep, ChangeSteps};
-use crate::replication::peer::Mode;
-use crate::replication::zab::Ensemble;
-use crate::server::admin::own_client::own_client;
-use crate::server::admin::workers::ADMIN_WORK;
-use crate::wire::ids::Sid;
-use crate::wire::proto::ErrorCode;
+use crate::admin::own_client::own_client;
+use crate::admin::workers::ADMIN_WORK;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);

@@ -3,14 +3,15 @@
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
+use zkd_core::time::{Instant, Millis};
+use zkd_core::wire::ids::{ConnectionId, SessionId};
+use zkd_io::net::Comebacks;
+
 use super::super::ActionCall;
 use super::super::drain::PresentClient;
 use super::super::sessions::{connected_at, connected_here};
 use super::super::survey::destinations;
-use crate::net::Comebacks;
-use crate::server::admin::view::ServerView;
-use crate::time::{Instant, Millis};
-use crate::wire::ids::{ConnectionId, SessionId};
+use crate::admin::view::ServerView;
 
 /// A session that is connected nowhere after this time counts as lost.
 const LOST_AFTER: Millis = Millis(10_000);

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use zkd_client::admin_api::sessions::{SessionIdText, counted};
+use zkd_client::admin_api::{EndSession, SessionClosed};
+use zkd_core::replication::peer::{Input, Mode};
+use zkd_io::terminal::safe_text::Safe;
 
 use super::super::survey::own_name;
 use super::super::{ActionCall, ApiError, ApiResult};
 use super::rows::ephemeral_paths;
 use super::{connection_of, unknown_session};
-use crate::client::api::sessions::{SessionIdText, counted};
-use crate::client::api::{EndSession, SessionClosed};
-use crate::replication::peer::{Input, Mode};
-use crate::terminal::safe_text::Safe;
 
 /// The most ephemerals that the result names, and that the sentences name.
 const PATHS_MAX: (usize, usize) = (100, 20);
@@ -20,7 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-pub(in crate::server::admin) async fn run(
+pub(in crate::admin) async fn run(
     call: &ActionCall,
     EndSession { id: session, dry_run }: EndSession,
 ) -> ApiResult<SessionClosed> {

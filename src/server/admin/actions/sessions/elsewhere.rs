@@ -4,11 +4,11 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use zkd_client::admin_api::overview::Overview;
+use zkd_client::admin_api::{Action, ConnectedIds, ListConnected};
+use zkd_core::wire::ids::SessionId;
 
-use crate::client::api::{Action, ConnectedIds, ListConnected};
-use crate::client::overview::Overview;
-use crate::server::admin::view::ServerView;
-use crate::wire::ids::SessionId;
+use crate::admin::view::ServerView;
 
 /// How long a member has to respond.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(3);

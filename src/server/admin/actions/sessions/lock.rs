@@ -2,8 +2,8 @@
 
 use std::collections::BinaryHeap;
 
-use crate::client::api::sessions::{LockContender, LockQueue, SessionIdText};
-use crate::database::tree::{Tree, ZnodeOwner, ZnodeRef};
+use zkd_client::admin_api::sessions::{LockContender, LockQueue, SessionIdText};
+use zkd_core::database::tree::{Tree, ZnodeOwner, ZnodeRef};
 
 /// What the names of readers contain in the read-write locks of Curator, kazoo and ZooKeeper's recipe.
 const READER_MARKS: [&str; 3] = ["__READ__", "__rlock__", "read-"];

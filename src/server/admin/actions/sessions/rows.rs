@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::yield_now;
+use zkd_client::admin_api::sessions::{SessionIdText, SessionRow};
+use zkd_core::database::auth::{AuthConfig, Identity};
+use zkd_core::database::pipeline::{ClientConnection, Database};
+use zkd_core::database::tree::{ZnodeOwner, ZnodeRef};
+use zkd_core::time::Instant;
+use zkd_core::wire::ids::SessionId;
+use zkd_core::wire::proto::OpCode;
+use zkd_io::net::is_own_connection;
 
-use crate::client::api::sessions::{SessionIdText, SessionRow};
-use crate::database::auth::{AuthConfig, Identity};
-use crate::database::pipeline::{ClientConnection, Database};
-use crate::database::tree::{ZnodeOwner, ZnodeRef};
-use crate::net::is_own_connection;
-use crate::server::admin::view::ServerView;
-use crate::time::Instant;
-use crate::wire::ids::SessionId;
-use crate::wire::proto::OpCode;
+use crate::admin::view::ServerView;
 
 /// Sessions that are looked up under one lock of the database.
 pub(in super::super) const SESSIONS_AT_ONCE: usize = 1000;

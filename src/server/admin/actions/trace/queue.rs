@@ -5,15 +5,15 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-
-use crate::database::pipeline::{TraceEvent, TraceKind, TraceSink, TracedClient};
-use crate::net::Clock;
-use crate::wire::ids::SessionId;
-use crate::wire::path::covers;
+use zkd_core::database::pipeline::{TraceEvent, TraceKind, TraceSink, TracedClient};
+use zkd_core::wire::ids::SessionId;
+use zkd_core::wire::path::covers;
+use zkd_io::net::Clock;
 
 /// Longer paths and user names are cut, bytes.
 const TEXT_BYTES_MAX: usize = 1024;
@@ -29,21 +29,22 @@ pub(super) struct TraceFilter {
 /// One event, as the route sends it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
-pub(crate) struct TraceLine {
+#[expect(missing_docs, reason = "docs/admin-api.md describes the fields")]
+pub struct TraceLine {
     pub(crate) time_ms: i64,
     pub(crate) member: Option<i64>,
     #[cfg_attr(test, ts(as = "String"))]
     pub(crate) kind: TraceKind,
-    pub(crate) session: Option<String>,
-    pub(crate) client: Option<String>,
-    pub(crate) user: Option<String>,
-    pub(crate) operation: String,
-    pub(crate) within: Option<String>,
-    pub(crate) path: String,
-    pub(crate) watch: bool,
-    pub(crate) result: Option<String>,
-    pub(crate) bytes: Option<usize>,
-    pub(crate) latency_ms: Option<u64>,
+    pub session: Option<String>,
+    pub client: Option<String>,
+    pub user: Option<String>,
+    pub operation: String,
+    pub within: Option<String>,
+    pub path: String,
+    pub watch: bool,
+    pub result: Option<String>,
+    pub bytes: Option<usize>,
+    pub latency_ms: Option<u64>,
 }
 
 pub(super) struct TraceQueue {

@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use zkd_core::database::auth::{AuthConfig, Identity};
+use zkd_core::wire::proto::{Acl, AclBytes, Perms};
 
 use super::logins::digest_identities;
 use super::{ApiError, ApiResult, HttpCall, HttpResult, body, log_change, respond};
-use crate::database::auth::{AuthConfig, Identity};
-use crate::wire::proto::{Acl, AclBytes, Perms};
 
 /// A new ACL for a znode.
 #[derive(Deserialize)]

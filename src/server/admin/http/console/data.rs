@@ -4,16 +4,16 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use zkd_client::{Client, ClientError, CreateMode, Watch};
+use zkd_core::database::tree::ZnodeOwner;
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::proto::{ErrorCode, Stat};
 
 use super::super::super::view::ServerView;
 use super::acl::{ShownAcl, shown_entry};
 use super::{
     ApiError, HttpCall, HttpResult, REQUEST_BYTES_MAX, limited_body, log_change, parameter, path_parameter, respond,
 };
-use crate::client::{Client, ClientError, CreateMode, Watch};
-use crate::database::tree::ZnodeOwner;
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::proto::{ErrorCode, Stat};
 
 /// The maximum number of children in one response.
 const CHILDREN_MAX: usize = 1000;

@@ -1,10 +1,10 @@
 //! Errors that the page shows, and the words for those of the ZooKeeper client.
 
 use hyper::StatusCode;
+use zkd_client::ClientError;
+use zkd_core::wire::proto::ErrorCode;
 
 use super::ApiError;
-use crate::client::ClientError;
-use crate::wire::proto::ErrorCode;
 
 impl ApiError {
     /// Somebody else has changed the znode.

@@ -8,17 +8,17 @@ use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
 use parking_lot::Mutex;
+use zkd_client::Client;
+use zkd_client::admin_api::http_client::Credentials;
+use zkd_core::database::auth::{AuthConfig, Identity};
+use zkd_core::wire::proto::Auth;
+use zkd_io::net::OwnRights;
+use zkd_io::security::secret_bytes;
 
 use super::super::super::own_client::own_client;
 use super::super::super::view::ServerView;
 use super::{ApiError, ApiResult, Visitor};
-use crate::client::Client;
-use crate::client::admin::Credentials;
-use crate::database::auth::{AuthConfig, Identity};
-use crate::net::OwnRights;
-use crate::security::secret_bytes;
-use crate::server::admin::workers::ADMIN_WORK;
-use crate::wire::proto::Auth;
+use crate::admin::workers::ADMIN_WORK;
 
 /// A user is logged out after this time without a request.
 const IDLE_MAX: Duration = Duration::from_secs(30 * 60);

@@ -24,6 +24,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::timeout;
+use zkd_client::admin_api::http_client::Credentials;
+use zkd_core::config::ConsoleAccess;
 
 pub(super) use self::logins::ConsoleLogin;
 use self::logins::{Logins, digest_identities};
@@ -35,8 +37,6 @@ use super::port::{Caller, not_allowed, not_found, parameter, reply};
 use super::rights::{Rights, Visitor};
 use super::routes::{AdminRoute, HttpCall, HttpResult, Methods};
 use super::server::Admin;
-use crate::client::admin::Credentials;
-use crate::config::ConsoleAccess;
 
 /// The longest request without the data of a znode, bytes.
 const REQUEST_BYTES_MAX: usize = 256 << 10;

@@ -15,6 +15,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::interval;
+use zkd_client::admin_api::access::AccessList;
+use zkd_client::admin_api::http_client::{ActionEvent, AdminError, Credentials};
+use zkd_client::admin_api::overview::{Member, Overview};
+use zkd_client::admin_api::parameters::{Parameters, read};
+use zkd_client::admin_api::rebalance::RebalancePasses;
+use zkd_client::admin_api::{Action, AppList, ListAccess, ListApps, ListSessions, Rebalance};
 
 use super::super::super::actions::line;
 use super::super::super::view::ServerView;
@@ -22,12 +28,6 @@ use super::super::actions::{JSON_LINES, prepare};
 use super::super::routes::RouteHandler;
 use super::reports::admin_url;
 use super::{AdminRoute, ApiError, Content, HttpCall, HttpResult, Methods, Rights, Visitor, body, reply};
-use crate::client::admin::{ActionEvent, AdminError, Credentials};
-use crate::client::api::access::AccessList;
-use crate::client::api::parameters::{Parameters, read};
-use crate::client::api::rebalance::RebalancePasses;
-use crate::client::api::{Action, AppList, ListAccess, ListApps, ListSessions, Rebalance};
-use crate::client::overview::{Member, Overview};
 
 const HEARTBEAT: Duration = Duration::from_secs(2);
 /// How long another member may be silent. One that runs an action sends a line every second.

@@ -7,16 +7,15 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
+use zkd_client::admin_api::http_client::{AdminUrl, Connector};
+use zkd_client::admin_api::overview::{Member, Overview};
+use zkd_client::admin_api::top::merge;
 
-use super::super::super::history;
 use super::super::super::json::Json;
 use super::super::super::path_reader::PathReader;
-use super::super::super::top;
 use super::super::super::view::ServerView;
+use super::super::super::{history, top};
 use super::{Admin, HttpCall, HttpResult, Rights, parameter, respond};
-use crate::client::admin::{AdminUrl, Connector};
-use crate::client::api::top::merge;
-use crate::client::overview::{Member, Overview};
 
 /// The members are asked at most once in this time, however many browsers there are.
 const AGE_MAX: Duration = Duration::from_secs(1);

@@ -3,12 +3,12 @@
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
+use zkd_client::{Client, Watch};
+use zkd_core::database::tree::{TtlEncoding, ZnodeOwner};
+use zkd_core::wire::proto::ErrorCode;
 
 use super::data::child_path;
 use super::{ApiError, ApiResult, HttpCall, HttpResult, body, log_change, path_parameter, respond};
-use crate::client::{Client, Watch};
-use crate::database::tree::{TtlEncoding, ZnodeOwner};
-use crate::wire::proto::ErrorCode;
 
 /// Larger subtrees take longer than a browser waits.
 const ZNODES_MAX: usize = 100_000;

@@ -1,17 +1,18 @@
 //! Checks every route against every kind of caller.
 
+use zkd_client::admin_api::http_client::Credentials;
+use zkd_core::config::Config;
+use zkd_core::database::auth::{Confinement, digest_id};
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::tree::{Tree, TreeOptions};
+use zkd_core::replication::peer::Mode;
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::proto::{AclBytes, OpCode};
+use zkd_core::wire::txn::{SetAclTxn, Txn, TxnHeader};
+
 use super::super::routes::ROUTES;
 use super::*;
-use crate::client::admin::Credentials;
-use crate::config::Config;
-use crate::database::auth::{Confinement, digest_id};
-use crate::database::pipeline::Database;
-use crate::database::tree::{Tree, TreeOptions};
-use crate::replication::peer::Mode;
-use crate::server::admin::tests::member_view;
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::proto::{AclBytes, OpCode};
-use crate::wire::txn::{SetAclTxn, Txn, TxnHeader};
+use crate::admin::tests::member_view;
 
 /// The routes by what they do. A new one has to be added here. Those of the console begin with a slash.
 const KINDS: [(char, &str); 6] = [

@@ -18,10 +18,10 @@ use object_store::client::{
 };
 use object_store::{BackoffConfig, Certificate, ClientOptions, RetryConfig};
 use tokio::time::{Sleep, sleep, timeout};
+use zkd_io::sockets::resolve::locate;
+use zkd_io::terminal::interrupt::is_stopping;
 
 use super::invalid;
-use crate::sockets::resolve::{CachingResolver, locate};
-use crate::terminal::interrupt::is_stopping;
 
 /// The environment variable for the timeout.
 const TIMEOUT_VARIABLE: &str = "ZKD_BACKUP_STORAGE_TIMEOUT";
@@ -73,7 +73,7 @@ impl StorageConnector {
 
 impl HttpConnector for StorageConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let options = options.clone().with_timeout_disabled().with_dns_resolver(Arc::new(CachingResolver));
+        let options = options.clone().with_timeout_disabled().with_dns_resolver(Arc::new(StorageResolver));
         let options = self.certificates.iter().cloned().fold(options, ClientOptions::with_root_certificate);
         let client = ReqwestConnector::default().connect(&options)?;
         Ok(HttpClient::new(StorageClient {
@@ -85,7 +85,11 @@ impl HttpConnector for StorageConnector {
     }
 }
 
-impl DnsResolver for CachingResolver {
+/// Makes the library for buckets use zkd's cache of names.
+#[derive(Debug)]
+struct StorageResolver;
+
+impl DnsResolver for StorageResolver {
     /// Shuffles the addresses to spread the load, as the library does by default.
     fn resolve(&self, host: &str) -> DnsFuture {
         let host = host.to_owned();

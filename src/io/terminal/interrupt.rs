@@ -1,9 +1,7 @@
 //! Handles Ctrl-C during a long operation, which stops at the next point where nothing is half written.
 
-use std::io;
-use std::process;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
+use std::{io, process, thread};
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -11,36 +9,36 @@ use tokio::sync::watch;
 use super::signals::runtime;
 
 /// The exit status that shells report for a process killed by SIGINT.
-pub(crate) const INTERRUPTED: u8 = 130;
+pub const INTERRUPTED: u8 = 130;
 
 static IS_STOPPING: AtomicBool = AtomicBool::new(false);
 
 /// Whether any [`Interrupt`] has received a signal. This is for code that a library calls.
-pub(crate) fn is_stopping() -> bool {
+pub fn is_stopping() -> bool {
     IS_STOPPING.load(Ordering::Relaxed)
 }
 
 /// The error of an operation that a signal has stopped.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("stopped by a signal")]
-pub(crate) struct Interrupted;
+pub struct Interrupted;
 
 /// Whether an operation has failed because of a signal. Readers and writers can only report it inside an [`io::Error`].
-pub(crate) fn is_interrupted(error: &anyhow::Error) -> bool {
+pub fn is_interrupted(error: &anyhow::Error) -> bool {
     let is_inside = |error: &io::Error| error.get_ref().is_some_and(|inner| inner.is::<Interrupted>());
     error.is::<Interrupted>() || error.chain().any(|cause| cause.downcast_ref().is_some_and(is_inside))
 }
 
 /// Whether SIGINT or SIGTERM has been received. A second signal terminates the process immediately.
 #[derive(Clone, Debug)]
-pub(crate) struct Interrupt {
+pub struct Interrupt {
     came: watch::Receiver<bool>,
 }
 
 impl Interrupt {
     /// # Errors
     /// If the system refuses a signal handler or a thread.
-    pub(crate) fn listen() -> io::Result<Self> {
+    pub fn listen() -> io::Result<Self> {
         let runtime = runtime()?;
         let (mut interrupt, mut terminate) = runtime.block_on(async {
             Ok::<_, io::Error>((signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?))
@@ -64,12 +62,12 @@ impl Interrupt {
 
     /// # Errors
     /// [`Interrupted`] if a signal has been received.
-    pub(crate) fn check(&self) -> Result<(), Interrupted> {
+    pub fn check(&self) -> Result<(), Interrupted> {
         if *self.came.borrow() { Err(Interrupted) } else { Ok(()) }
     }
 
     /// Waits for a signal.
-    pub(crate) async fn wait(&mut self) {
+    pub async fn wait(&mut self) {
         // The sender lives as long as the process.
         let _came = self.came.wait_for(|came| *came).await;
     }
