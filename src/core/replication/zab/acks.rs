@@ -30,8 +30,13 @@ impl Acks {
     pub fn committed(&self, membership: &Membership, oracle: Oracle) -> Option<Zxid> {
         let Some(reconfig) = membership.pending() else { return self.durable_on(membership.quorums(oracle)) };
         let before = Zxid(reconfig.0 - 1);
-        let with = self.durable_on(membership.quorums_of(reconfig, oracle)).filter(|upto| *upto >= reconfig);
-        with.or_else(|| self.durable_on(membership.quorums_of(before, oracle)).map(|upto| upto.min(before)))
+        if let Some(on_both_quorums) = self.durable_on(membership.quorums_of(reconfig, oracle))
+            && on_both_quorums >= reconfig
+        {
+            return Some(on_both_quorums);
+        }
+        let on_old_quorum = self.durable_on(membership.quorums_of(before, oracle))?;
+        Some(on_old_quorum.min(before))
     }
 
     /// The highest zxid that a quorum has synced.

@@ -55,7 +55,8 @@ impl<'a> AuthPacket<'a> {
     /// [`JuteError::Value`] if this is not a QuorumAuthPacket, [`JuteError::Length`] if its token is too long.
     pub fn length(head: &[u8; AUTH_HEAD_BYTES]) -> Result<usize, JuteError> {
         let (rest, _) = Self::status(head)?;
-        match int(rest)?.1 {
+        let (_, token_length) = int(rest)?;
+        match token_length {
             -1 => Ok(AUTH_HEAD_BYTES),
             length @ 0..=TOKEN_BYTES_MAX => Ok(AUTH_HEAD_BYTES + usize::try_from(length).unwrap_or(0)),
             length => Err(JuteError::Length(length)),

@@ -127,7 +127,8 @@ impl Election {
         let Context { avoided, bootstraps_at, calls_at, .. } = &self.context;
         match &self.phase {
             Phase::Looking(search) => {
-                avoided.values().chain(bootstraps_at).copied().chain([search.next_deadline()]).min()
+                let ends_of_waits = avoided.values().chain(bootstraps_at).copied();
+                Some(ends_of_waits.fold(search.next_deadline(), Instant::min))
             }
             Phase::Decided(_) => *calls_at,
             Phase::Paused { .. } => None,
@@ -236,7 +237,8 @@ impl Election {
         let (leader, vote) = search.step(&mut self.context, now, quorums)?;
         let membership = quorums.membership();
         let state = self.context.state_under(leader, membership);
-        let (audience, supporters) = (search.audience(membership), search.supporters(vote));
+        let audience = search.audience(membership);
+        let supporters = search.supporters(vote);
         self.context.round = self.context.round.max(vote.round);
         self.context.attempts.fail(now.instant);
         // Servers that have this server's earlier vote must not go on counting it (E4).
@@ -249,7 +251,8 @@ impl Election {
     /// old that it names no running member.
     pub fn call_missing_voters(&mut self, now: Now, membership: &Membership) {
         let context = &mut self.context;
-        let (Phase::Decided(decision), Some(wait)) = (&self.phase, context.config.bootstrap_wait) else { return };
+        let Phase::Decided(decision) = &self.phase else { return };
+        let Some(wait) = context.config.bootstrap_wait else { return };
         if context.calls_at.is_none_or(|at| at <= now.instant) {
             context.calls_at = Some(now.instant + wait.div_ceil(CALLS_PER_WAIT));
             let missing = &context.unreachable & &membership.addressed_voters();
@@ -291,7 +294,8 @@ impl Election {
     /// The new leader's epoch has begun. From now on the vote names it (election.md 5.6).
     pub fn epoch_began(&mut self, epoch: Epoch) {
         if let Phase::Decided(decision) = &mut self.phase {
-            (decision.vote.epoch, self.context.attempts) = (epoch.into(), Backoff::NONE);
+            decision.vote.epoch = epoch.into();
+            self.context.attempts = Backoff::NONE;
         }
     }
 
@@ -307,7 +311,8 @@ impl Context {
     fn grace(&self) -> Millis {
         let finalize = self.config.finalize_wait;
         let grace_max = GRACE_MAX.max(self.config.sync_limit);
-        let grown = self.attempts.excusing(QUICK_ATTEMPTS).grow(finalize, finalize + grace_max) - finalize;
+        let slow_attempts = self.attempts.excusing(QUICK_ATTEMPTS);
+        let grown = slow_attempts.grow(finalize, finalize + grace_max) - finalize;
         grown.max(2 * self.round_trip)
     }
 
@@ -328,9 +333,7 @@ impl Context {
             return;
         }
         let text = |ensemble: &Ensemble| ensemble.text().into();
-        let candidate = vote.candidate().filter(|candidate| !membership.committed().may_lead(candidate.sid));
-        let reported = candidate.and_then(|named| membership.reported().find(|(sid, _)| *sid == named.sid));
-        let reported = reported.map(|(_, server)| Ensemble::new(0, [server.clone()]));
+        let reported = reported_candidate(vote, membership);
         let config = Some(text(membership.committed()));
         let second_config = membership.proposed().or(reported.as_ref()).map(text);
         let message = Notification {
@@ -343,6 +346,16 @@ impl Context {
         };
         self.outbox.extend(to.map(|sid| (sid, message.clone())));
     }
+}
+
+/// A configuration with only the candidate of `vote`, if the active one does not let it lead and another member has reported it.
+fn reported_candidate(vote: Vote, membership: &Membership) -> Option<Ensemble> {
+    let candidate = vote.candidate()?;
+    if membership.committed().may_lead(candidate.sid) {
+        return None;
+    }
+    let (_, server) = membership.reported().find(|(sid, _)| *sid == candidate.sid)?;
+    Some(Ensemble::new(0, [server.clone()]))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::wire::ids::{Sid, Zxid};
 pub struct Ensemble {
     /// Its groups are sorted and not empty. If there are any, each voter is in one and has a weight.
     members: Arc<DynamicConfig>,
-    /// Quorums are evaluated for every commit and heartbeat.
+    /// The participants among `members`. They are listed here because quorums are evaluated for every commit and heartbeat.
     voters: Arc<[Sid]>,
 }
 
@@ -57,19 +57,25 @@ impl Ensemble {
         groups: impl IntoIterator<Item = (u64, Vec<Sid>)>,
         weights: impl IntoIterator<Item = (Sid, u64)>,
     ) -> Result<Self, EnsembleError> {
-        let (members, mut of) = (Arc::make_mut(&mut self.members), BTreeMap::new());
-        for (group, sid) in groups.into_iter().flat_map(|(group, sids)| sids.into_iter().map(move |sid| (group, sid))) {
-            if of.insert(sid, group).is_some() {
-                return Err(EnsembleError::GroupedTwice(sid));
+        let members = Arc::make_mut(&mut self.members);
+        let mut group_of: BTreeMap<Sid, u64> = BTreeMap::new();
+        for (group, sids) in groups {
+            for sid in sids {
+                if group_of.insert(sid, group).is_some() {
+                    return Err(EnsembleError::GroupedTwice(sid));
+                }
             }
         }
-        if let Some(sid) = self.voters.iter().find(|sid| !of.contains_key(sid)) {
+        if let Some(sid) = self.voters.iter().find(|sid| !group_of.contains_key(*sid)) {
             return Err(EnsembleError::Ungrouped(*sid));
         }
-        members.weights = self.voters.iter().map(|sid| (*sid, 1)).chain(weights).collect();
+        let default_weights = self.voters.iter().map(|sid| (*sid, 1));
+        members.weights = default_weights.chain(weights).collect();
         members.groups.clear();
-        for (sid, group) in of {
-            members.weights.get(&sid).ok_or(EnsembleError::Weightless(sid))?;
+        for (sid, group) in group_of {
+            if !members.weights.contains_key(&sid) {
+                return Err(EnsembleError::Weightless(sid));
+            }
             members.groups.entry(group).or_default().push(sid);
         }
         Ok(self)
@@ -131,7 +137,9 @@ impl Ensemble {
     #[must_use]
     pub fn without_wildcards(mut self, known: &Self) -> Self {
         for (sid, server) in &mut Arc::make_mut(&mut self.members).servers {
-            known.server(*sid).into_iter().for_each(|known| server.replace_wildcards(known));
+            if let Some(known) = known.server(*sid) {
+                server.replace_wildcards(known);
+            }
         }
         self
     }
@@ -189,7 +197,8 @@ impl Ensemble {
             |sids: &[Sid]| sids.iter().filter(|sid| self.is_voter(**sid) && in_set(**sid)).map(weight).sum::<u128>();
         // Groups without weight do not count.
         let groups = self.members.groups.values().filter(|sids| total(sids) > 0);
-        groups.clone().filter(|sids| votes(sids) > total(sids) / 2).count() > groups.count() / 2
+        let groups_won = groups.clone().filter(|sids| votes(sids) > total(sids) / 2).count();
+        groups_won > groups.count() / 2
     }
 
     /// The group of a server, if there are groups.
@@ -202,7 +211,8 @@ impl Ensemble {
     /// may differ.
     #[must_use]
     pub fn same_quorums(&self, other: &Self) -> bool {
-        let (own, theirs) = (&self.members, &other.members);
+        let own = &self.members;
+        let theirs = &other.members;
         self.voters == other.voters && own.groups == theirs.groups && own.weights == theirs.weights
     }
 
@@ -218,7 +228,10 @@ impl Ensemble {
     /// with the same version as equal.
     #[must_use]
     pub fn same_members(&self, other: &Self) -> bool {
-        self.version() == other.version() || self.servers().eq(other.servers()) && self.same_quorums(other)
+        if self.version() == other.version() {
+            return true;
+        }
+        self.servers().eq(other.servers()) && self.same_quorums(other)
     }
 }
 

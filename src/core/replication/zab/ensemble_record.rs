@@ -55,15 +55,15 @@ impl EnsembleRecord {
         {
             return Err("it does not match its checksum".to_owned());
         }
-        let sids = text.lines().find_map(|line| line.strip_prefix(UNLEASED));
-        let unleased = sids.and_then(|sids| sids.split_whitespace().map(|sid| sid.parse().ok().map(Sid)).collect());
+        let unleased = text.lines().find_map(|line| line.strip_prefix(UNLEASED)).and_then(parse_sids);
         let dropped_epoch = text.lines().find_map(|line| line.strip_prefix(DROPPED)?.trim().parse().ok());
         let mut record = Self { dropped_epoch, unleased, ..Self::default() };
         let lines: Vec<_> =
             text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
         let mut sections = lines.split(|line| *line == MEMBERS);
         for line in sections.next().unwrap_or_default() {
-            record.epochs.begin(epoch(line).ok_or_else(|| format!("{line:?} is not a valid epoch entry"))?);
+            let start = epoch(line).ok_or_else(|| format!("{line:?} is not a valid epoch entry"))?;
+            record.epochs.begin(start);
         }
         for start in text.lines().filter_map(|line| epoch(line.strip_prefix(BEFORE_FORK)?)) {
             record.epochs.add_before_fork(start);
@@ -72,7 +72,8 @@ impl EnsembleRecord {
             if !members.iter().any(|line| line.starts_with("version=")) {
                 return Err("a configuration in it is incomplete".to_owned());
             }
-            record.configurations.push(Ensemble::parse(&members.join("\n")).map_err(|error| error.to_string())?);
+            let configuration = Ensemble::parse(&members.join("\n")).map_err(|error| error.to_string())?;
+            record.configurations.push(configuration);
         }
         if record == Self::default() && !text.trim_start().starts_with('#') {
             return Err("it is empty".to_owned());
@@ -85,8 +86,10 @@ impl EnsembleRecord {
     /// # Errors
     /// The outer one if the disk fails, the inner one if the text is invalid.
     pub fn load(disk: &dyn Disk) -> io::Result<Result<Self, String>> {
-        let bytes = read_if_exists(disk, Dir::Snapshots, Self::FILE)?;
-        Ok(bytes.map_or_else(|| Ok(Self::default()), |bytes| Self::parse(&String::from_utf8_lossy(&bytes))))
+        match read_if_exists(disk, Dir::Snapshots, Self::FILE)? {
+            Some(bytes) => Ok(Self::parse(&String::from_utf8_lossy(&bytes))),
+            None => Ok(Ok(Self::default())),
+        }
     }
 
     /// Writes the file. It is synced when this returns.
@@ -109,6 +112,11 @@ const BEFORE_FORK: &str = "# before the fork:";
 /// The line before each configuration.
 const MEMBERS: &str = "members";
 
+/// Reads IDs that are separated by spaces. `None` if one of them is invalid.
+fn parse_sids(text: &str) -> Option<BTreeSet<Sid>> {
+    text.split_whitespace().map(|sid| sid.parse().ok().map(Sid)).collect()
+}
+
 /// Reads a line like `epoch 5 after 400000123 mark 1f`.
 fn epoch(line: &str) -> Option<EpochStart> {
     let words: Vec<_> = line.split_whitespace().collect();
@@ -125,7 +133,11 @@ impl fmt::Display for EnsembleRecord {
         writeln!(f, "# The epochs of this server's history, and the members that a quorum needs a majority of.")?;
         writeln!(f, "# Written by zkd; Apache ZooKeeper ignores this file.")?;
         if let Some(sids) = &self.unleased {
-            writeln!(f, "{}", sids.iter().fold(UNLEASED.to_owned(), |line, sid| format!("{line} {}", sid.0)))?;
+            f.push_str(UNLEASED);
+            for sid in sids {
+                write!(f, " {}", sid.0)?;
+            }
+            f.push('\n');
         }
         if let Some(epoch) = self.dropped_epoch {
             writeln!(f, "{DROPPED} {epoch}")?;

@@ -107,9 +107,9 @@ impl EpochHistory {
         self.retain(|earlier| earlier.epoch < start.epoch && earlier.after <= start.after);
         self.starts.push(start);
         if self.starts.len() > EPOCHS_MAX {
-            // The first mark is the ensemble's identity.
+            // The oldest epoch goes, or the next one if the oldest has the mark that is the ensemble's identity.
             let has_identity = self.beginnings().next().is_some_and(EpochStart::has_leaders_mark);
-            let dropped = self.starts[usize::from(has_identity)].epoch;
+            let dropped = if has_identity { self.starts[1].epoch } else { self.starts[0].epoch };
             self.retain(|start| start.epoch != dropped);
         }
     }
@@ -122,8 +122,10 @@ impl EpochHistory {
             if keeps(start) {
                 self.starts.push(*start);
                 self.before_forks.extend(of_leader);
-            } else {
-                self.starts.extend(of_leader.filter(|first| keeps(first)));
+            } else if let Some(first) = of_leader
+                && keeps(first)
+            {
+                self.starts.push(*first);
             }
         }
     }
@@ -164,7 +166,10 @@ impl EpochHistory {
     /// Whether both lists have this epoch, and disagree about the txn before it.
     #[must_use]
     pub fn begins_elsewhere(&self, epoch: Epoch, other: &Self) -> bool {
-        self.beginning_of(epoch).zip(other.beginning_of(epoch)).is_some_and(|(here, there)| here.after != there.after)
+        match (self.beginning_of(epoch), other.beginning_of(epoch)) {
+            (Some(here), Some(there)) => here.after != there.after,
+            _ => false,
+        }
     }
 
     fn beginning_of(&self, epoch: Epoch) -> Option<&EpochStart> {
@@ -181,8 +186,12 @@ impl EpochHistory {
 
     /// The mark of the server that has made a txn; 0 if it has none, or is not in the list.
     fn mark_at(&self, txn: Zxid) -> u64 {
-        let fork = self.fork_of(txn.epoch()).filter(|fork| txn > fork.after);
-        fork.or_else(|| self.leaders_start(txn.epoch())).map_or(0, |start| start.mark)
+        if let Some(fork) = self.fork_of(txn.epoch())
+            && txn > fork.after
+        {
+            return fork.mark;
+        }
+        self.leaders_start(txn.epoch()).map_or(0, |start| start.mark)
     }
 
     /// Whether a standalone server has written the last txns of this epoch. No leader has epoch 0.
@@ -223,7 +232,9 @@ impl EpochHistory {
     pub fn differs_at(&self, txn: Zxid, other: &Self) -> bool {
         let here = self.mark_at(txn);
         let there = other.mark_at(txn);
-        here != there && (here != 0 && there != 0 || is_standalone(here) || is_standalone(there))
+        let both_have_marks = here != 0 && there != 0;
+        // A standalone server's mark matches no other, not even a missing one.
+        here != there && (both_have_marks || is_standalone(here) || is_standalone(there))
     }
 
     /// Whether the history with these epochs lacks `txn`, which is in the history with the epochs `of`. If the lists do not
@@ -249,7 +260,7 @@ impl EpochHistory {
     /// The last txn before each epoch, as far as the list tells it exactly. An epoch without txns has none.
     #[must_use]
     pub fn last_txns(&self) -> BTreeMap<Epoch, Zxid> {
-        let mut last_txns = BTreeMap::new();
+        let mut last_txns: BTreeMap<Epoch, Zxid> = BTreeMap::new();
         // With an Apache leader, the history can have gone on after the txn in the list.
         for start in self.starts.iter().filter(|start| start.has_leaders_mark()) {
             let last = match start.after {
@@ -257,7 +268,9 @@ impl EpochHistory {
                 after if after.counter() == 0 => last_txns.get(&after.epoch()).copied(),
                 after => Some(after),
             };
-            last_txns.extend(last.map(|last| (start.epoch, last)));
+            if let Some(last) = last {
+                last_txns.insert(start.epoch, last);
+            }
         }
         last_txns
     }
@@ -278,8 +291,11 @@ impl EpochHistory {
 
     /// Adds what [`Self::encode_before_forks`] wrote. Other bytes are ignored.
     pub fn decode_before_forks(&mut self, input: &[u8]) {
-        let Some(Ok((_, starts))) = input.strip_prefix(FORKS_MARK).map(decode_starts) else { return };
-        starts.into_iter().for_each(|start| self.add_before_fork(start));
+        let Some(list) = input.strip_prefix(FORKS_MARK) else { return };
+        let Ok((_, starts)) = decode_starts(list) else { return };
+        for start in starts {
+            self.add_before_fork(start);
+        }
     }
 
     /// Appends [`Self::before_forks`], if there are any. They end LEADERINFO, where earlier releases ignore them.
@@ -335,9 +351,9 @@ mod tests {
 
     fn history(starts: &[(Epoch, Zxid, u64)]) -> EpochHistory {
         let mut history = EpochHistory::default();
-        starts.iter().for_each(|(epoch, after, mark)| {
-            history.begin(EpochStart { epoch: *epoch, after: *after, mark: *mark });
-        });
+        for &(epoch, after, mark) in starts {
+            history.begin(EpochStart { epoch, after, mark });
+        }
         history
     }
 

@@ -19,7 +19,7 @@ pub struct History {
     bytes: usize,
     /// If the txns are larger than this, the oldest are dropped whatever `commitLogCount` says.
     bytes_max: usize,
-    /// For how many learners txns are being read from the log on disk. Until that is done, no txn here is dropped.
+    /// For how many learners txns are being read from the log on disk. Until that is done, only `bytes_max` drops txns.
     holds: usize,
 }
 
@@ -130,48 +130,55 @@ pub enum SyncPlan {
 }
 
 /// Chooses how a learner is synchronised, by the table of zab.md 4. `last` is the leader's last txn, or the beginning of its
-/// epoch, and `p` the learner's. Where the choice of an Apache leader can be unsafe, this returns [`SyncPlan::Snap`], which is always
-/// correct (zab.md 12.1).
+/// epoch, and `learner_last` the learner's. Where the choice of an Apache leader can be unsafe, this returns
+/// [`SyncPlan::Snap`], which is always correct (zab.md 12.1).
 #[must_use]
-pub fn plan_sync(history: &History, last: Zxid, p: Zxid, learner: PeerFeatures, force_snapshot: bool) -> SyncPlan {
-    if force_snapshot || p == Zxid(-1) {
+pub fn plan_sync(
+    history: &History,
+    last: Zxid,
+    learner_last: Zxid,
+    learner: PeerFeatures,
+    force_snapshot: bool,
+) -> SyncPlan {
+    if force_snapshot || learner_last == Zxid(-1) {
         return SyncPlan::Snap;
     }
-    if p == last {
-        return SyncPlan::Diff { from: p, to: p };
+    if learner_last == last {
+        return SyncPlan::Diff { from: learner_last, to: learner_last };
     }
-    if p == Zxid::ZERO {
+    if learner_last == Zxid::ZERO {
         // The learner has no data. The log, even if it is complete, is longer than the database.
         return SyncPlan::Snap;
     }
     let (min, max) = history.bounds().unwrap_or((last, last));
-    if history.bounds().is_none() && p < last {
+    if history.bounds().is_none() && learner_last < last {
         // No txn is in memory, so the last one has to come from the log as well.
-        return last.next().map_or(SyncPlan::Snap, |until| SyncPlan::Log { from: p, until });
+        let Some(until) = last.next() else { return SyncPlan::Snap };
+        return SyncPlan::Log { from: learner_last, until };
     }
-    if p > max {
-        if p.counter() == 0 {
+    if learner_last > max {
+        if learner_last.counter() == 0 {
             // The learner knows the beginning of an epoch that this leader does not know.
             return SyncPlan::Snap;
         }
-        return truncate(max, p, learner);
+        return truncate(max, learner_last, learner);
     }
-    if p < min {
-        return SyncPlan::Log { from: p, until: min };
+    if learner_last < min {
+        return SyncPlan::Log { from: learner_last, until: min };
     }
-    match history.position(p) {
-        Ok(_) => SyncPlan::Diff { from: p, to: max },
-        Err(_) if p.counter() == 0 => SyncPlan::Diff { from: p, to: max },
-        Err(at) => {
-            let before = at.checked_sub(1).and_then(|at| history.txns.get(at)).map(|(zxid, _)| *zxid);
-            before.map_or(SyncPlan::Snap, |before| truncate(before, p, learner))
-        }
+    match history.position(learner_last) {
+        Ok(_) => SyncPlan::Diff { from: learner_last, to: max },
+        Err(_) if learner_last.counter() == 0 => SyncPlan::Diff { from: learner_last, to: max },
+        Err(at) => match at.checked_sub(1).and_then(|before| history.txns.get(before)) {
+            Some((last_common, _)) => truncate(*last_common, learner_last, learner),
+            None => SyncPlan::Snap,
+        },
     }
 }
 
 /// TRUNC to `to` if that is safe: within one epoch, never to its beginning, and only for a zkd learner (storage.md 6).
-fn truncate(to: Zxid, p: Zxid, learner: PeerFeatures) -> SyncPlan {
-    if learner.is_zkd() && to.epoch() == p.epoch() && to.counter() != 0 {
+fn truncate(to: Zxid, learner_last: Zxid, learner: PeerFeatures) -> SyncPlan {
+    if learner.is_zkd() && to.epoch() == learner_last.epoch() && to.counter() != 0 {
         SyncPlan::Trunc { to }
     } else {
         SyncPlan::Snap

@@ -11,7 +11,9 @@ fn txns(epoch: i32, counters: impl IntoIterator<Item = u32>) -> Vec<Zxid> {
 
 fn history(window: &[Zxid]) -> History {
     let mut history = History::new(1000);
-    window.iter().for_each(|zxid| history.push(*zxid, Bytes::from_static(b"txn")));
+    for zxid in window {
+        history.push(*zxid, Bytes::from_static(b"txn"));
+    }
     history
 }
 
@@ -141,7 +143,9 @@ fn with_force_snapshot_every_learner_gets_one() {
 #[test]
 fn the_newest_txns_are_kept_and_all_while_the_log_is_read() {
     let mut history = History::new(3);
-    txns(1, 1..=5).into_iter().for_each(|zxid| history.push(zxid, Bytes::new()));
+    for zxid in txns(1, 1..=5) {
+        history.push(zxid, Bytes::new());
+    }
     assert_eq!(history.bounds(), Some((z(1, 3), z(1, 5))));
     history.hold();
     history.push(z(1, 6), Bytes::new());

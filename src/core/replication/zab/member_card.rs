@@ -74,7 +74,9 @@ fn address(data: &[u8]) -> Option<(&[u8], Option<String>)> {
 /// The data of the packet.
 pub(super) fn encode_cards(cards: &[(Sid, MemberCard)]) -> Vec<u8> {
     let mut out = Vec::new();
-    cards.iter().for_each(|(sid, card)| out.buffer(Some(&card.encode(*sid))));
+    for (sid, card) in cards {
+        out.buffer(Some(&card.encode(*sid)));
+    }
     out
 }
 

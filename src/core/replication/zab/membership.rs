@@ -53,8 +53,9 @@ impl Membership {
     pub fn of_config(config: &Config) -> Result<Self, EnsembleError> {
         let committed = Ensemble::from_members(config.members.clone())?;
         let proposed = config.proposed.clone().map(Ensemble::from_members).transpose()?;
-        let guest = config.my_id.filter(|_| config.is_guest);
-        Ok(Self::with_proposed(committed, proposed.filter(|_| config.reconfig)).with_guest(guest))
+        let proposed = if config.reconfig { proposed } else { None };
+        let guest = if config.is_guest { config.my_id } else { None };
+        Ok(Self::with_proposed(committed, proposed).with_guest(guest))
     }
 
     /// The active configuration: the last committed one, or the static configuration.
@@ -121,7 +122,11 @@ impl Membership {
     /// need it; but only if it has stored its history as a voter does (`syncEnabled`).
     #[must_use]
     pub fn observes(&self, sid: Sid, observer_writes: bool) -> bool {
-        self.guest == Some(sid) || self.committed.is_observer(sid) && !(observer_writes && self.newest().is_voter(sid))
+        if self.guest == Some(sid) {
+            return true;
+        }
+        let votes_already = observer_writes && self.newest().is_voter(sid);
+        self.committed.is_observer(sid) && !votes_already
     }
 
     /// The voters of all [configurations](Self::configurations).
@@ -181,8 +186,8 @@ impl Membership {
     /// One server. A proposed address takes precedence.
     #[must_use]
     pub fn server(&self, sid: Sid) -> Option<&ServerSpec> {
-        let own = self.proposed().into_iter().chain([&self.committed]).find_map(|members| members.server(sid));
-        own.or_else(|| self.reported.get(&sid))
+        let proposed = self.proposed().and_then(|members| members.server(sid));
+        proposed.or_else(|| self.committed.server(sid)).or_else(|| self.reported.get(&sid))
     }
 
     /// The entries that say which host has an ID. Those in the files decide: an earlier one may name a host that was replaced.
@@ -198,7 +203,10 @@ impl Membership {
 
     /// Members are proposed. Returns false if they are known already, or older.
     pub fn propose(&mut self, members: Ensemble) -> bool {
-        members.version() > self.newest().version() && self.rewrite(Some(members))
+        if members.version() <= self.newest().version() {
+            return false;
+        }
+        self.rewrite(Some(members))
     }
 
     /// Everything up to this txn is committed. Returns true if that activates new members.
@@ -217,8 +225,10 @@ impl Membership {
         // Unless this server's data have these members too, they may be of another history, which says nothing about the
         // earlier quorums. Those then apply until a leader has sent its history.
         let is_in_data = self.earlier.iter().any(|known| known.version() == members.version());
-        self.earlier
-            .retain(|earlier| earlier.version() > members.version() || !is_in_data && !earlier.same_quorums(&members));
+        self.earlier.retain(|earlier| {
+            let is_newer = earlier.version() > members.version();
+            is_newer || (!is_in_data && !earlier.same_quorums(&members))
+        });
         self.activate(members);
         true
     }
@@ -252,7 +262,8 @@ impl Membership {
     pub fn rewrite(&mut self, history: Option<Ensemble>) -> bool {
         let newer = history.filter(|members| members.version() > self.committed.version());
         let proposed = newer.map(|next| next.without_wildcards(&self.committed));
-        let is_news = std::mem::replace(&mut self.proposed, proposed) != self.proposed;
+        let is_news = proposed != self.proposed;
+        self.proposed = proposed;
         let reported = std::mem::take(&mut self.reported).into_iter();
         self.reported = reported.filter(|(sid, _)| !self.has_address_of_candidate(*sid)).collect();
         is_news
@@ -283,7 +294,8 @@ impl Membership {
     pub fn require_too(&mut self, of_leader: &[Ensemble]) -> bool {
         let before = self.earlier.clone();
         for members in of_leader.iter().filter(|members| !members.same_quorums(&self.committed)) {
-            if !self.earlier.iter().any(|known| known.same_quorums(members) && known.version() >= members.version()) {
+            let covers = |known: &Ensemble| known.same_quorums(members) && known.version() >= members.version();
+            if !self.earlier.iter().any(covers) {
                 self.earlier.retain(|known| !known.same_quorums(members));
                 self.earlier.push(members.clone());
             }
@@ -300,7 +312,9 @@ impl Membership {
                 earlier.push(members.clone());
             }
         }
-        std::mem::replace(&mut self.earlier, earlier) != self.earlier
+        let is_news = earlier != self.earlier;
+        self.earlier = earlier;
+        is_news
     }
 
     /// Another member has this configuration. Returns true if it names a possible leader that this server did not know.
@@ -315,8 +329,10 @@ impl Membership {
     /// can lead and pass its entry on. Returns true if that changes something.
     pub fn learn_hosts(&mut self, members: &Ensemble) -> bool {
         let committed = self.committed.clone().without_wildcards(members);
-        let is_news = std::mem::replace(&mut self.committed, committed) != self.committed;
-        self.rewrite(self.proposed().cloned()) || is_news
+        let changes_committed = committed != self.committed;
+        self.committed = committed;
+        let changes_proposed = self.rewrite(self.proposed().cloned());
+        changes_committed || changes_proposed
     }
 
     /// This server has an established leader, so it no longer needs what others have reported. It keeps the addresses in the
@@ -324,7 +340,8 @@ impl Membership {
     pub fn keep_addresses_of(&mut self, of_leader: Option<&Ensemble>) -> bool {
         let before = std::mem::take(&mut self.reported);
         if let Some(members) = of_leader {
-            self.learn(&members.clone().without_wildcards(&Ensemble::new(0, before.values().cloned())));
+            let known_hosts = Ensemble::new(0, before.values().cloned());
+            self.learn(&members.clone().without_wildcards(&known_hosts));
         }
         self.reported != before
     }

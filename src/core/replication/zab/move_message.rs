@@ -61,10 +61,16 @@ impl MoveMessage {
         let request = MoveRequest { asker: asker?, wanted, is_dry_run };
         match kind {
             REQUEST => Some(Self::Request(request)),
-            ACCEPTED => Some(Self::Verdict(request, Ok(read_sid(rest)?.1?))),
+            ACCEPTED => {
+                let (_, successor) = read_sid(rest)?;
+                Some(Self::Verdict(request, Ok(successor?)))
+            }
             REFUSED => {
                 let (_, reason) = text(rest).ok()?;
-                (reason.len() <= REASON_BYTES_MAX).then(|| Self::Verdict(request, Err(reason.into_owned())))
+                if reason.len() > REASON_BYTES_MAX {
+                    return None;
+                }
+                Some(Self::Verdict(request, Err(reason.into_owned())))
             }
             _ => None,
         }

@@ -96,7 +96,8 @@ impl Vote {
     /// `None` if the vote names nobody, or a server that has lost its history.
     #[must_use]
     pub fn candidate(self) -> Option<Candidate> {
-        let (history, sid) = (self.history(), Sid::new(self.leader)?);
+        let history = self.history();
+        let sid = Sid::new(self.leader)?;
         history.is_valid().then_some(Candidate { history, sid })
     }
 
@@ -125,7 +126,7 @@ pub struct Notification {
     pub features: PeerFeatures,
 }
 
-/// That mark. As a message of its own, it is a heartbeat on an election connection.
+/// Ends the notifications of zkd 0.3.0 and later. As a message of its own, it is a heartbeat on an election connection.
 pub const ELECTION_HEARTBEAT: &[u8; 4] = b"hbt2";
 
 /// The version with a configuration.
@@ -160,6 +161,7 @@ impl Notification {
         let (input, zxid) = long(input)?;
         let (input, round) = long(input)?;
         let zxid = Zxid(zxid);
+        // The oldest format ends here, without an epoch.
         let (input, epoch) = if input.is_empty() { (input, i64::from(zxid.epoch())) } else { long(input)? };
         let vote = Vote { leader, zxid, round, epoch };
         let (input, version) = if input.len() < 5 { (input, 0) } else { int(input)? };
@@ -169,7 +171,10 @@ impl Notification {
         }
         let (input, config) = text(whole, input)?;
         // More may follow from newer versions, and is ignored.
-        let (input, second_config) = text(whole, input).map_or((input, None), |(rest, config)| (rest, Some(config)));
+        let (input, second_config) = match text(whole, input) {
+            Ok((rest, second_config)) => (rest, Some(second_config)),
+            Err(_) => (input, None),
+        };
         let features = if input.starts_with(ELECTION_HEARTBEAT) { PeerFeatures::V0_3 } else { PeerFeatures::Apache };
         Ok((input, Self { state, vote, version, config: Some(config), second_config, features }))
     }
@@ -224,6 +229,8 @@ pub struct Hello {
 
 const HELLO_ONE: i64 = -65536;
 const HELLO_SEVERAL: i64 = -65535;
+/// Bytes before the addresses in a hello: the format, the ID and the length of the addresses.
+const HELLO_HEAD_BYTES: usize = 8 + 8 + 4;
 
 impl Hello {
     /// Decodes a hello at the beginning of `input`, and returns its length as well. `None`: some of its bytes are missing.
@@ -231,30 +238,26 @@ impl Hello {
     /// # Errors
     /// If the bytes are no valid hello. Then the connection has to be closed.
     pub fn decode(input: &[u8]) -> Result<Option<(usize, Self)>, HelloError> {
-        let Some(first) = input.first_chunk().map(|bytes| i64::from_be_bytes(*bytes)) else { return Ok(None) };
+        let Ok((rest, first)) = long(input) else { return Ok(None) };
         if first >= 0 {
             return Ok(Some((8, Self { sid: first, addresses: Vec::new(), several: false })));
         }
         if first != HELLO_ONE && first != HELLO_SEVERAL {
             return Err(HelloError::Protocol(first));
         }
-        let (Some(sid), Some(length)) = (
-            input.get(8..16).and_then(|bytes| bytes.first_chunk()).map(|bytes| i64::from_be_bytes(*bytes)),
-            input.get(16..20).and_then(|bytes| bytes.first_chunk()).map(|bytes| i32::from_be_bytes(*bytes)),
-        ) else {
-            return Ok(None);
-        };
+        let Ok((rest, sid)) = long(rest) else { return Ok(None) };
+        let Ok((rest, length)) = int(rest) else { return Ok(None) };
         let count = usize::try_from(length).unwrap_or(0);
         if !(1..=HELLO_ADDRESS_BYTES_MAX).contains(&count) {
             return Err(HelloError::Length(length));
         }
-        let Some(text) = input.get(20..20 + count) else { return Ok(None) };
+        let Some(text) = rest.get(..count) else { return Ok(None) };
         let text = String::from_utf8_lossy(text);
         let addresses: Vec<_> = text.split('|').map(str::to_owned).collect();
         if let Some(bad) = addresses.iter().find(|address| !is_address(address)) {
             return Err(HelloError::Address(bad.clone()));
         }
-        Ok(Some((20 + count, Self { sid, addresses, several: first == HELLO_SEVERAL })))
+        Ok(Some((HELLO_HEAD_BYTES + count, Self { sid, addresses, several: first == HELLO_SEVERAL })))
     }
 
     /// Appends the hello.

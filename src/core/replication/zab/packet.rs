@@ -327,7 +327,7 @@ impl Packet {
         field_bytes_max: usize,
     ) -> Result<Option<(usize, Self)>, PacketError> {
         let Some(packet) = quorum_packet(input, field_bytes_max)? else { return Ok(None) };
-        let (length, kind) = (packet.length, packet.kind);
+        let QuorumPacket { length, kind, .. } = packet;
         match typed_packet(input, packet, reader) {
             Ok(packet) => Ok(Some((length, packet))),
             Err(error) => Err(PacketError::Record { kind, error: error.into() }),
@@ -373,7 +373,9 @@ impl Packet {
                     if features.knows_clickhouse() {
                         data.extend_from_slice(CLICKHOUSE_MARK);
                         data.length(configurations.len());
-                        configurations.iter().for_each(|members| data.ustring(&members.text()));
+                        for members in configurations {
+                            data.ustring(&members.text());
+                        }
                         if features.has_leases() {
                             data.extend_from_slice(HEARTBEAT_MARK);
                         }
@@ -395,7 +397,9 @@ impl Packet {
             }
             Self::HandOver { successor, stays } => {
                 let mut data = successor.0.to_be_bytes().to_vec();
-                data.extend(stays.then_some(1_u8));
+                if *stays {
+                    data.push(1);
+                }
                 put(out, HAND_OVER, Zxid(-1), Some(&data));
             }
             Self::Cards(cards) => put(out, CARDS, Zxid(-1), Some(&encode_cards(cards))),
@@ -455,34 +459,36 @@ impl Packet {
 
 /// Decodes the common fields. `None`: some bytes are missing.
 fn quorum_packet(input: &[u8], field_bytes_max: usize) -> Result<Option<QuorumPacket<'_>>, PacketError> {
-    const HEAD: usize = 12;
+    /// The type and the zxid.
+    const HEAD: usize = 4 + 8;
     if input.len() < HEAD + 4 {
         return Ok(None);
     }
-    let data_length = length_at(input, HEAD);
-    let is_own = matches!(length_at(input, 0), CARDS | MOVE | UNHEARD);
+    let data_length = int_at(input, HEAD);
+    let is_own = matches!(int_at(input, 0), CARDS | MOVE | UNHEARD);
     check_length(data_length, if is_own { OWN_DATA_BYTES_MAX } else { field_bytes_max })?;
-    let behind = HEAD + 4 + usize::try_from(data_length).unwrap_or(0);
-    if input.len() < behind + 4 {
+    let data_end = HEAD + 4 + usize::try_from(data_length).unwrap_or(0);
+    if input.len() < data_end + 4 {
         return Ok(None);
     }
-    let count = length_at(input, behind);
-    let mut end = behind + 4;
-    for _ in 0..count.max(0).saturating_mul(2) {
+    let identity_count = int_at(input, data_end);
+    let mut end = data_end + 4;
+    // Each identity has two strings: a scheme and an id.
+    for _ in 0..identity_count.max(0).saturating_mul(2) {
         if input.len() < end + 4 {
             return Ok(None);
         }
-        let length = length_at(input, end);
+        let length = int_at(input, end);
         check_length(length, field_bytes_max)?;
         end += 4 + usize::try_from(length).unwrap_or(0);
-        if end > behind.saturating_add(field_bytes_max.saturating_mul(2)) {
+        if end > data_end.saturating_add(field_bytes_max.saturating_mul(2)) {
             return Err(PacketError::TooLong { length, max: field_bytes_max });
         }
         if input.len() < end {
             return Ok(None);
         }
     }
-    let record = |error: nom::Err<JuteError>| PacketError::Record { kind: length_at(input, 0), error: error.into() };
+    let record = |error: nom::Err<JuteError>| PacketError::Record { kind: int_at(input, 0), error: error.into() };
     let (rest, kind) = int(input).map_err(record)?;
     let (rest, zxid) = long(rest).map_err(record)?;
     let (rest, data) = buffer(rest).map_err(record)?;
@@ -496,7 +502,7 @@ fn session_timeout(input: &[u8]) -> Parsed<'_, SessionTimeout> {
 }
 
 /// The number in the four bytes at `at`. They must exist.
-fn length_at(input: &[u8], at: usize) -> i32 {
+fn int_at(input: &[u8], at: usize) -> i32 {
     input[at..].first_chunk().map_or(-1, |bytes| i32::from_be_bytes(*bytes))
 }
 
@@ -524,7 +530,8 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
             let (body, session) = long(data)?;
             let (body, cxid) = int(body)?;
             let (body, op) = int(body)?;
-            let (session, op) = (SessionId(session), OpCode(op));
+            let session = SessionId(session);
+            let op = OpCode(op);
             Packet::Request(LearnerRequest { session, cxid, op, body: share(body), identities })
         }
         (PROPOSAL, _) => Packet::Proposal { zxid, txn: share(data) },
@@ -551,24 +558,7 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (DIFF, _) => Packet::Diff(zxid),
         (TRUNC, _) => Packet::Trunc(zxid),
         (SNAP, _) => Packet::Snap(zxid),
-        (LEADER_INFO, _) => {
-            let (rest, _protocol) = int(data)?;
-            let (rest, mut epochs) =
-                EpochHistory::decode(rest).map_or((rest, None), |(rest, epochs)| (rest, Some(epochs)));
-            let rest = rest.strip_prefix(CLICKHOUSE_MARK).filter(|_| epochs.is_some());
-            let (marks, configurations) = rest.and_then(configurations).unwrap_or_default();
-            let features = match rest {
-                None => PeerFeatures::Apache,
-                Some(_) if marks.starts_with(&[*HEARTBEAT_MARK, *UNLEASED_MARK].concat()) => PeerFeatures::V0_4,
-                Some(_) if marks.starts_with(HEARTBEAT_MARK) => PeerFeatures::V0_2,
-                Some(_) => PeerFeatures::V0_1Second,
-            };
-            let rest = marks.strip_prefix(HEARTBEAT_MARK).unwrap_or(marks);
-            if let Some(epochs) = &mut epochs {
-                epochs.decode_before_forks(rest.strip_prefix(UNLEASED_MARK).unwrap_or(rest));
-            }
-            Packet::LeaderInfo { zxid, features, epochs, configurations }
-        }
+        (LEADER_INFO, _) => leader_info(zxid, data)?,
         (REFUSE, _) => Packet::Refuse(zxid),
         (ACK_EPOCH, _) => Packet::AckEpoch { zxid, epoch: int(data)?.1 },
         (INFORM_AND_ACTIVATE, _) => {
@@ -578,7 +568,10 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (HAND_OVER, _) => {
             let (rest, sid) = long(data)?;
             let stays = rest.first() == Some(&1);
-            Sid::new(sid).map_or(Packet::Unknown(HAND_OVER), |successor| Packet::HandOver { successor, stays })
+            match Sid::new(sid) {
+                Some(successor) => Packet::HandOver { successor, stays },
+                None => Packet::Unknown(HAND_OVER),
+            }
         }
         (CARDS, _) => decode_cards(data).map_or(Packet::Unknown(CARDS), Packet::Cards),
         (MOVE, _) => MoveMessage::decode(data).map_or(Packet::Unknown(MOVE), Packet::Move),
@@ -589,7 +582,8 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (UNLEASED, _) => Packet::Unleased(members(data)?),
         (DIGEST, _) => {
             let (rest, kind) = long(data)?;
-            let numbers = [kind, long(rest)?.1].map(i64::cast_unsigned);
+            let (_, digest) = long(rest)?;
+            let numbers = [kind, digest].map(i64::cast_unsigned);
             DigestMessage::from_fields(zxid, numbers).map_or(Packet::Unknown(DIGEST), Packet::Digest)
         }
         (FLUSHED, _) => Packet::Flushed(zxid),
@@ -599,10 +593,37 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
     })
 }
 
+/// Decodes LEADERINFO. Each release has appended to it, so the point at which the data end tells what the leader can do.
+fn leader_info(zxid: Zxid, data: &[u8]) -> Result<Packet, nom::Err<JuteError>> {
+    let like_apache = |epochs: Option<EpochHistory>| Packet::LeaderInfo {
+        zxid,
+        features: PeerFeatures::Apache,
+        epochs,
+        configurations: Vec::new(),
+    };
+    let (rest, _protocol) = int(data)?;
+    let Ok((rest, mut epochs)) = EpochHistory::decode(rest) else { return Ok(like_apache(None)) };
+    let Some(rest) = rest.strip_prefix(CLICKHOUSE_MARK) else { return Ok(like_apache(Some(epochs))) };
+    let (marks, configurations) = configurations(rest).unwrap_or_default();
+    let features = if marks.starts_with(&[*HEARTBEAT_MARK, *UNLEASED_MARK].concat()) {
+        PeerFeatures::V0_4
+    } else if marks.starts_with(HEARTBEAT_MARK) {
+        PeerFeatures::V0_2
+    } else {
+        PeerFeatures::V0_1Second
+    };
+    let rest = marks.strip_prefix(HEARTBEAT_MARK).unwrap_or(marks);
+    let rest = rest.strip_prefix(UNLEASED_MARK).unwrap_or(rest);
+    epochs.decode_before_forks(rest);
+    Ok(Packet::LeaderInfo { zxid, features, epochs: Some(epochs), configurations })
+}
+
 /// Decodes a list of configurations. `None` if it is missing or invalid.
 fn configurations(data: &[u8]) -> Option<(&[u8], Vec<Ensemble>)> {
     let (rest, texts) = vector(text)(data).ok()?;
-    Some((rest, texts?.iter().map(|text| Ensemble::parse(text).ok()).collect::<Option<_>>()?))
+    let texts = texts?;
+    let parsed: Option<Vec<Ensemble>> = texts.iter().map(|text| Ensemble::parse(text).ok()).collect();
+    Some((rest, parsed?))
 }
 
 /// Decodes sessions, each with a value, up to the end of the data.
@@ -635,11 +656,14 @@ fn info(kind: i32, zxid: Zxid, data: &[u8]) -> Result<LearnerInfo, nom::Err<Jute
         // Only servers before 3.4 use the older handshake, and nobody runs them any more.
         return fail(JuteError::Value(protocol)).map(|(_, never)| never);
     }
-    let features = match protocol - PROTOCOL_VERSION {
-        _ if rest != ZKD_MARK => PeerFeatures::Apache,
-        0 => PeerFeatures::V0_1First,
-        1 => PeerFeatures::V0_3,
-        _ => PeerFeatures::V0_4,
+    let features = if rest == ZKD_MARK {
+        match protocol - PROTOCOL_VERSION {
+            0 => PeerFeatures::V0_1First,
+            1 => PeerFeatures::V0_3,
+            _ => PeerFeatures::V0_4,
+        }
+    } else {
+        PeerFeatures::Apache
     };
     Ok(LearnerInfo { observer: kind == OBSERVER_INFO, epoch: zxid.epoch(), sid, config_version, features })
 }
@@ -650,7 +674,8 @@ fn put_info(info: &LearnerInfo, out: &mut impl BufMut) {
     if let Some(sid) = info.sid {
         data.long(sid);
         let features = info.features;
-        data.int(PROTOCOL_VERSION + i32::from(features.has_early_heartbeats()) + i32::from(features.tracks_unleased()));
+        let added_versions = i32::from(features.has_early_heartbeats()) + i32::from(features.tracks_unleased());
+        data.int(PROTOCOL_VERSION + added_versions);
         data.long(info.config_version);
         if info.features.is_zkd() {
             data.extend_from_slice(ZKD_MARK);
@@ -662,8 +687,15 @@ fn put_info(info: &LearnerInfo, out: &mut impl BufMut) {
 /// How many packets for a learner these bytes hold, and the last zxid above 0 among them.
 #[must_use]
 pub fn scan_packets(bytes: &[u8]) -> (u64, Option<Zxid>) {
-    whole_packets(bytes)
-        .fold((0, None), |(count, last), (zxid, _)| (count + 1, (zxid > Zxid::ZERO).then_some(zxid).or(last)))
+    let mut count = 0;
+    let mut last = None;
+    for (zxid, _) in whole_packets(bytes) {
+        count += 1;
+        if zxid > Zxid::ZERO {
+            last = Some(zxid);
+        }
+    }
+    (count, last)
 }
 
 /// The zxid and the length of each complete packet for a learner.
@@ -672,7 +704,7 @@ pub(super) fn whole_packets(mut bytes: &[u8]) -> impl Iterator<Item = (Zxid, usi
         // Type, zxid, data and a list of identities, which is always null.
         let head = bytes.first_chunk::<16>()?;
         let zxid = head[4..12].try_into().map_or(0, i64::from_be_bytes);
-        let length = head.len() + usize::try_from(length_at(head, 12)).unwrap_or(0) + 4;
+        let length = head.len() + usize::try_from(int_at(head, 12)).unwrap_or(0) + 4;
         bytes = bytes.get(length..)?;
         Some((Zxid(zxid), length))
     })

@@ -117,7 +117,8 @@ impl FromLeaderDecoder {
             let mut snap = None;
             // A server keeps txns for long, and each keeps its whole buffer in memory. That is wasteful unless they fill it.
             // An incomplete packet at the end is copied to the next buffer, so it is waste too.
-            let is_sparse = whole_packets(buffer).map(|(_, length)| length).sum::<usize>() < buffer.capacity() / 8 * 7;
+            let whole_bytes: usize = whole_packets(buffer).map(|(_, length)| length).sum();
+            let is_sparse = whole_bytes < buffer.capacity() / 8 * 7;
             take_packets(buffer, Recipient::Learner, self.field_bytes_max, |mut packet| {
                 match &mut packet {
                     Packet::Snap(zxid) => snap = Some(*zxid),
@@ -131,6 +132,7 @@ impl FromLeaderDecoder {
                     _ => {}
                 }
                 messages.push(LeaderMessage::Packet(packet));
+                // SNAP is followed by a snapshot, not by packets.
                 snap.is_none()
             })?;
             let Some(zxid) = snap else { return Ok(()) };
@@ -184,14 +186,11 @@ fn take_packets(
 ) -> Result<(), StreamError> {
     let mut bytes = buffer.split().freeze();
     let came = bytes.len();
-    let mut more = true;
-    while more {
-        match Packet::decode(&bytes, reader, field_bytes_max)? {
-            Some((length, packet)) => {
-                bytes.advance(length);
-                more = take(packet);
-            }
-            None => break,
+    while let Some((length, packet)) = Packet::decode(&bytes, reader, field_bytes_max)? {
+        bytes.advance(length);
+        let wants_more = take(packet);
+        if !wants_more {
+            break;
         }
     }
     if came > 0 && bytes.len() == came {
@@ -214,8 +213,8 @@ mod tests {
     fn a_txn_keeps_its_buffer_only_if_complete_packets_fill_that() {
         let packet = Packet::Proposal { zxid: Zxid(1), txn: vec![7; 500_000].into() }.to_bytes();
         let keeps_buffer = |missing: usize| {
-            let (mut buffer, mut messages) =
-                (BytesMut::from(&packet.repeat(2)[..2 * packet.len() - missing]), Vec::new());
+            let mut buffer = BytesMut::from(&packet.repeat(2)[..2 * packet.len() - missing]);
+            let mut messages = Vec::new();
             let memory = buffer.as_ptr_range();
             FromLeaderDecoder::new(1 << 20, TreeOptions::default()).take(&mut buffer, &mut messages).expect("valid");
             matches!(&messages[0], LeaderMessage::Packet(Packet::Proposal { txn, .. }) if memory.contains(&txn.as_ptr()))

@@ -47,7 +47,7 @@ impl<'a> Quorums<'a> {
     pub fn is_quorum(&self, is_in: impl Fn(Sid) -> bool + Copy) -> bool {
         let committed = self.membership.committed();
         let is_allowed = matches!(self.oracle, Oracle::Allows(sid) if is_in(sid));
-        let suffices = |members: &Ensemble| members.is_quorum(is_in) || is_allowed && members.same_quorums(committed);
+        let suffices = |members: &Ensemble| members.is_quorum(is_in) || (is_allowed && members.same_quorums(committed));
         suffices(committed) && self.proposed.is_none_or(suffices) && self.membership.earlier().iter().all(suffices)
     }
 }

@@ -59,10 +59,14 @@ pub fn next_members(
 /// Reads `newMembers`: all members, separated by line ends or commas.
 fn all_members(text: &str, standalone_enabled: bool) -> Result<DynamicConfig, ErrorCode> {
     let members = DynamicConfig::parse("newMembers", &text.replace(',', "\n")).map_err(|_| ErrorCode::BAD_ARGUMENTS)?;
-    let (voters, observers) = (members.count(ServerRole::Participant), members.count(ServerRole::Observer));
+    let voters = members.count(ServerRole::Participant);
+    let observers = members.count(ServerRole::Observer);
     // An Apache server has no error of its own for these, and returns this one.
-    let is_unexpected =
-        voters == 0 && (!standalone_enabled || observers > 0) || voters == 1 && standalone_enabled && observers > 0;
+    let is_unexpected = match voters {
+        0 => !standalone_enabled || observers > 0,
+        1 => standalone_enabled && observers > 0,
+        _ => false,
+    };
     if is_unexpected { Err(ErrorCode::MARSHALLING) } else { Ok(members) }
 }
 
@@ -78,16 +82,18 @@ fn changed_members(current: &Ensemble, request: &Reconfig<'_>) -> Result<Option<
         members.servers.remove(&Sid(id));
     }
     for line in items(request.joining.as_deref()) {
-        let mut parts = line.split('=').map(str::trim).filter(|part| !part.is_empty());
-        let (Some(name), Some(text), None) = (parts.next(), parts.next(), parts.next()) else {
+        let parts: Vec<&str> = line.split('=').map(str::trim).filter(|part| !part.is_empty()).collect();
+        let [name, text] = parts[..] else {
             return Err(ErrorCode::BAD_ARGUMENTS);
         };
-        let id: i64 = name.rsplit('.').next().unwrap_or(name).parse().map_err(|_| ErrorCode::MARSHALLING)?;
+        let after_last_dot = name.rsplit('.').next().unwrap_or(name);
+        let id: i64 = after_last_dot.parse().map_err(|_| ErrorCode::MARSHALLING)?;
         let Some(Sid(id)) = Sid::new(id) else { return Ok(None) };
         let server = ServerSpec::parse(id, text).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         let has_client = server.client.is_some() || server.secure_client.is_some();
         let others = members.servers.iter().filter(|(sid, _)| **sid != Sid(id)).map(|(_, other)| other);
-        if !has_client || !others.map(places).all(|other| other.is_disjoint(&places(&server))) {
+        let shares_a_place = others.map(places).any(|other| !other.is_disjoint(&places(&server)));
+        if !has_client || shares_a_place {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         members.servers.insert(Sid(id), server);
@@ -140,7 +146,7 @@ mod tests {
     }
 
     fn change(joining: &str, leaving: &str) -> Result<String, ErrorCode> {
-        let list = |text: &str| Some(text.to_owned().into()).filter(|_| !text.is_empty());
+        let list = |text: &str| if text.is_empty() { None } else { Some(text.to_owned().into()) };
         let request = Reconfig { joining: list(joining), leaving: list(leaving), new_members: None, config_id: -1 };
         asked(&members(), &request, true)
     }

@@ -27,7 +27,8 @@ pub(crate) fn carry_out_repair(disk: &RealDisk, step: &RepairStep) -> io::Result
     let name = format!("{PREFIX}{now_ms}");
     step.carry_out(disk, &mut |dir, file| {
         let dir = disk.dir(dir);
-        match dir.move_to(file, &create_subdirectory(dir, &name)?) {
+        let repair = create_subdirectory(dir, &name)?;
+        match dir.move_to(file, &repair) {
             // It was purged meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             moved => moved,
@@ -61,13 +62,15 @@ fn limit_size(dir: &Directory) -> io::Result<()> {
         let repair = dir.subdirectory(repair)?;
         for name in files_newest_first(&repair)? {
             if age < REPAIRS_KEPT {
-                files.push(DamagedFile { bytes: remove_padding(&repair, &name)?, repair: repair.clone(), name });
+                let bytes = remove_padding(&repair, &name)?;
+                files.push(DamagedFile { repair: repair.clone(), name, bytes });
             } else {
                 remove_gradually(&repair, &name)?;
             }
         }
     }
-    // No file is given up for space that removed ones still take. A member serves nobody during its repair.
+    // Removed files must not count as used space, or more would be given up. Freeing them at once delays no client: a member
+    // serves nobody during its repair.
     free_at_once();
     let space = DiskSpace::of(dir)?;
     let used: u64 = files.iter().map(|file| file.bytes).sum();

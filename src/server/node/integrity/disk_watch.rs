@@ -48,7 +48,7 @@ struct DiskWatcher {
 struct Displacement {
     reason: String,
     since: Instant,
-    /// When that was last seen.
+    /// When the path was last seen to lead elsewhere.
     confirmed: Instant,
 }
 
@@ -68,12 +68,15 @@ impl DiskWatcher {
     }
 
     fn reason_to_stop(&self) -> Option<String> {
-        let overwritten = self.disk.log_dir().overwritten_log();
-        if overwritten.is_some() || !self.is_standalone {
-            return overwritten;
+        if let Some(overwritten) = self.disk.log_dir().overwritten_log() {
+            return Some(overwritten);
         }
-        let lasting = self.displaced.as_ref().filter(|found| found.confirmed - found.since >= DISPLACED_MAX);
-        lasting.map(|found| found.reason.clone())
+        if !self.is_standalone {
+            return None;
+        }
+        let displaced = self.displaced.as_ref()?;
+        let has_lasted = displaced.confirmed - displaced.since >= DISPLACED_MAX;
+        has_lasted.then(|| displaced.reason.clone())
     }
 
     fn measure(&mut self, figures: &DiskFigures, lists: bool) {
@@ -83,8 +86,9 @@ impl DiskWatcher {
         let spaces = Spaces { snapshots: snapshots.space(), logs: logs.space() };
         let _is_remembered = logs.ask().check_newest_log();
         self.check_paths([&snapshots, &logs]);
-        let listing = lists.then(|| list(&snapshots, &logs));
+        let mut listing = None;
         if lists {
+            listing = Some(list(&snapshots, &logs));
             self.listed = Instant::now();
         }
         let moved = self.displaced.as_ref().map(|found| found.reason.clone());
@@ -104,9 +108,11 @@ impl DiskWatcher {
                 PathTarget::Other => "now leads to another directory than the one that this server has opened",
                 PathTarget::Nothing => "no longer leads to the directory that this server has opened",
             };
-            return self.note_displaced(format!("{} {found}", dir.path));
+            self.note_displaced(format!("{} {found}", dir.path));
+            return;
         }
-        if is_known && self.displaced.take().is_some() {
+        if is_known && self.displaced.is_some() {
+            self.displaced = None;
             tracing::info!("the data directories are in their places again");
         }
     }
@@ -137,6 +143,7 @@ impl<'w> WatchedDirectory<'w> {
         Self { dir, path: dir.to_string(), figures }
     }
 
+    /// The directory, for one call. Notes that call first, so that it can be reported if it hangs.
     fn ask(&self) -> &DataDirectory {
         self.figures.note_call(&self.path);
         self.dir

@@ -118,8 +118,10 @@ impl FileWatcher {
             // Directories with very many files are listed less often.
             pause = began.elapsed().saturating_mul(20).clamp(INTERVAL, 5 * INTERVAL);
         };
+        // The server stops. A snapshot that it needs is tried without a pause, whatever has failed before.
         self.attempts = 0;
-        if self.check() {
+        let awaits_snapshot = self.check();
+        if awaits_snapshot {
             let _gave_up = progress.send(());
             while self.check() {
                 thread::sleep(STOPPING_INTERVAL);
@@ -145,7 +147,7 @@ impl FileWatcher {
         if let Err(error) = self.restore_watch.check(&self.disk, &self.needed) {
             tracing::debug!(%error, "cannot check for restored files, or give way to them");
         }
-        // The files are now those of another database, and the server stops.
+        // If the newest log was overwritten, the files are now those of another database, and the server stops.
         if self.disk.log_dir().check_newest_log().is_err() {
             return false;
         }
@@ -173,7 +175,8 @@ impl FileWatcher {
     /// Takes the operator's answer to a tree that has failed its digests. Until then, its file is written again if it is removed.
     fn follow_suspect_tree(&self) -> io::Result<()> {
         let is_suspect = self.metrics.repair.is_tree_suspect.load(Relaxed);
-        if !suspect_tree::take_answer(&*self.disk)? {
+        let is_accepted = suspect_tree::take_answer(&*self.disk)?;
+        if !is_accepted {
             return suspect_tree::record(&*self.disk, is_suspect);
         }
         if is_suspect {

@@ -107,17 +107,18 @@ impl NeededFiles {
             }
             known.is_listed = true;
         }
-        // The logs come first. Those that a purge has removed by then are older than the snapshot.
+        // The logs are checked before the snapshots are listed. So a log that a purge has removed is older than the snapshot found.
         let gone = missing_logs(disk, &known.logs);
         let newest = newest_snapshot(disk)?;
         let snapshot = zxid_of(newest.as_ref());
-        if snapshot < zxid_of(known.snapshot.as_ref()) {
+        let has_lost_snapshot = snapshot < zxid_of(known.snapshot.as_ref());
+        if has_lost_snapshot {
             return Ok(known.snapshot.as_ref().map(|file| MissingFile { name: file.name.clone(), snapshot }));
         }
         known.snapshot = newest;
-        let Some(upto) = snapshot else { return Ok(None) };
+        let Some(snapshot_zxid) = snapshot else { return Ok(None) };
         let logs: Vec<_> = known.logs.keys().map(|first| LogFile::new(*first)).collect();
-        let needed = files_from(&logs, Zxid(upto.0.saturating_add(1)));
+        let needed = files_from(&logs, Zxid(snapshot_zxid.0.saturating_add(1)));
         known.logs.retain(|first, _| needed.first().is_some_and(|oldest| *first >= oldest.zxid));
         // All but the last log are closed. Some network file systems number a closed file anew.
         let closed = known.logs.iter_mut().rev().skip(1);
@@ -127,7 +128,7 @@ impl NeededFiles {
             }
         }
         // The snapshot may have all txns of the last log. That log stays known, because it may still be open.
-        let is_covered = matches!(needed, [only] if only.zxid <= upto && last_logged <= upto);
+        let is_covered = matches!(needed, [only] if only.zxid <= snapshot_zxid && last_logged <= snapshot_zxid);
         let missing = if is_covered { None } else { needed.iter().find(|log| gone.contains(&log.zxid)) };
         if missing.is_none() {
             known.emptied.extend(gone);
@@ -154,7 +155,8 @@ fn missing_logs(disk: &dyn Disk, logs: &Logs) -> BTreeSet<Zxid> {
 fn is_intact(disk: &dyn Disk, log: &LogFile, identity: Option<u64>) -> bool {
     let check = || {
         let mut first = [0];
-        let has_header = disk.open(Dir::Logs, &log.name, 0)?.read(&mut first)? == 1 && first != [0];
+        let bytes_read = disk.open(Dir::Logs, &log.name, 0)?.read(&mut first)?;
+        let has_header = bytes_read == 1 && first != [0];
         if !has_header {
             return Ok(false);
         }
@@ -187,7 +189,9 @@ mod tests {
     impl Files {
         fn new(names: &str) -> Self {
             let files = Self(MemoryDisk::new(), NeededFiles::new(Zxid::ZERO));
-            names.split(' ').for_each(|name| files.add(name));
+            for name in names.split(' ') {
+                files.add(name);
+            }
             assert_eq!(files.missing(), "");
             files
         }
@@ -198,7 +202,9 @@ mod tests {
         }
 
         fn without(&self, names: &str) -> String {
-            names.split(' ').for_each(|name| self.0.remove(dir(name), name).expect("there"));
+            for name in names.split(' ') {
+                self.0.remove(dir(name), name).expect("there");
+            }
             self.missing()
         }
 

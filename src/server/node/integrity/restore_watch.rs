@@ -18,7 +18,7 @@ use crate::node::files::restart_files::COMMITTED_FILE;
 const COPY_MAX: Duration = Duration::from_secs(3600);
 
 pub(super) struct RestoreWatch {
-    /// That of this server's snapshots.
+    /// How this server compresses its own snapshots.
     compression: Compression,
     wipe: Option<Wipe>,
 }
@@ -48,8 +48,9 @@ impl RestoreWatch {
         for (writer, file) in disk.snapshot_writers()? {
             let Writer::AnotherProgram(stamp) = writer else { continue };
             let may_be_compressed_by_a_job = file.compression == Compression::Gz && self.compression != Compression::Gz;
-            if !wipe.removed.contains(&stamp) && !may_be_compressed_by_a_job {
-                // These may tell how far this server's log has reached, and the next start would miss those txns.
+            let was_only_moved_away = wipe.removed.contains(&stamp);
+            if !was_only_moved_away && !may_be_compressed_by_a_job {
+                // These files may tell how far this server's log has reached, and the next start would miss those txns.
                 return disk.give_way(&[COMMITTED_FILE, FLUSHED_FILE, LAST_LOGGED_FILE]);
             }
         }

@@ -142,8 +142,8 @@ impl Scrubber {
             thread::sleep(RETRY);
         };
         let written = self.snapshots.write_and_log(&start, BackgroundSpeed::Normal);
-        self.event_loop
-            .send(Input::SnapshotWritten { snapshot: start.snapshot, durable: written.map(|(durable, _)| durable) });
+        let durable = written.map(|(durable, _)| durable);
+        self.event_loop.send(Input::SnapshotWritten { snapshot: start.snapshot, durable });
     }
 
     /// Writes the small files again if they do not contain what the server knows.
@@ -186,8 +186,10 @@ fn drop_cached_pages(disk: &RealDisk) -> io::Result<()> {
     let snapshots = list_snapshots(disk)?;
     let logs = list_logs(disk)?;
     let Some(snapshot) = snapshots.first() else { return Ok(()) };
-    let logs = files_from(&logs, snapshot.zxid).iter().map(|log| disk.log_dir().open_file(&log.name));
-    for file in logs.chain([disk.snapshot_dir().open_file(&snapshot.name)]).flatten() {
+    let log_files = files_from(&logs, snapshot.zxid).iter().map(|log| disk.log_dir().open_file(&log.name));
+    let snapshot_file = disk.snapshot_dir().open_file(&snapshot.name);
+    // A file that cannot be opened is skipped.
+    for file in log_files.chain([snapshot_file]).flatten() {
         zkd_io::platform::drop_from_cache(&file);
     }
     Ok(())

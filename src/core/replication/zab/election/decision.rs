@@ -36,7 +36,8 @@ impl Decision {
 
     pub(super) fn disconnected(&mut self, sid: Sid, has_heartbeats: bool) {
         self.answered.remove(&sid);
-        if !self.is_handed_over || has_heartbeats && self.vote.leader == sid.0 {
+        let is_leader_with_heartbeats = has_heartbeats && self.vote.leader == sid.0;
+        if !self.is_handed_over || is_leader_with_heartbeats {
             self.supporters.remove(&sid);
         }
     }

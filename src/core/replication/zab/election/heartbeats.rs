@@ -4,7 +4,7 @@
 
 use crate::backoff::Backoff;
 
-/// A connection ends after this many intervals of silence. The number doubles each time, up to the next.
+/// A connection ends after this many intervals of silence. The number doubles each time, up to [`SILENT_INTERVALS_MAX`].
 const SILENT_INTERVALS: u64 = 6;
 const SILENT_INTERVALS_MAX: u64 = 48;
 /// A connection that has lasted this many intervals undoes the doublings.
@@ -24,23 +24,28 @@ pub(super) struct Heartbeats {
     /// Whether its last message has shown that it has heartbeats. Other servers log an error for each one.
     are_understood: bool,
     timeouts: Backoff,
-    /// The intervals since the connection began, and since its last message.
+    /// The intervals since the connection began.
     age: u64,
+    /// The intervals since the last message; `None` if this connection has had none.
     silence: Option<u64>,
 }
 
 impl Heartbeats {
     pub(super) const fn connected(&mut self) {
-        (self.age, self.silence) = (0, None);
+        self.age = 0;
+        self.silence = None;
     }
 
     pub(super) const fn heard(&mut self, has_heartbeats: bool) {
-        (self.are_understood, self.silence) = (has_heartbeats, Some(0));
+        self.are_understood = has_heartbeats;
+        self.silence = Some(0);
     }
 
     pub(super) fn interval_ended(&mut self) -> Beat {
-        (self.age, self.silence) = (self.age.saturating_add(1), self.silence.map(|count| count.saturating_add(1)));
-        if self.age >= STEADY_INTERVALS && self.silence == Some(1) {
+        self.age = self.age.saturating_add(1);
+        self.silence = self.silence.map(|count| count.saturating_add(1));
+        let was_just_heard = self.silence == Some(1);
+        if self.age >= STEADY_INTERVALS && was_just_heard {
             self.timeouts = Backoff::NONE;
         }
         if !self.are_understood {
@@ -50,7 +55,7 @@ impl Heartbeats {
         if self.silence.unwrap_or(self.age) <= allowed {
             return Beat::Send;
         }
-        // If it has said nothing for that long, it may have been replaced by an Apache server.
+        // A server that has said nothing on this connection within the longest timeout may have been replaced by an Apache server.
         self.are_understood = self.silence.is_some() || allowed < SILENT_INTERVALS_MAX;
         self.timeouts.fail_untimed();
         Beat::Close

@@ -61,7 +61,11 @@ impl ElectionLink {
     /// The present connection leads to another host than the server's entry names. That must not keep this server from calling the
     /// right one.
     pub const fn require_another(&mut self) -> LinkStep {
-        if std::mem::replace(&mut self.is_dialling, true) { LinkStep::Wait } else { LinkStep::Dial }
+        if self.is_dialling {
+            return LinkStep::Wait;
+        }
+        self.is_dialling = true;
+        LinkStep::Dial
     }
 
     /// An attempt to connect has ended, successfully or not. After a failure, the next notification causes another. Returns
@@ -74,7 +78,8 @@ impl ElectionLink {
     /// There is a new connection, from either side. The waiting message may be a vote of an earlier election, so it is dropped:
     /// the election sends its current vote when it learns that the server can be reached.
     pub fn connected(&mut self) {
-        (self.is_connected, self.message) = (true, None);
+        self.is_connected = true;
+        self.message = None;
         self.heartbeats.connected();
     }
 

@@ -42,10 +42,18 @@ impl Heard {
             PeerState::Leading => self.vote.history() < candidate.history,
             PeerState::Following | PeerState::Observing => true,
             PeerState::Looking => {
-                !self.is_voting() || self.vote.round >= round && self.vote.candidate() < Some(candidate)
+                let votes_for_less = self.vote.round >= round && self.vote.candidate() < Some(candidate);
+                !self.is_voting() || votes_for_less
             }
         }
     }
+}
+
+/// A server that says that it leads, and that this server would follow.
+struct Claim {
+    sid: Sid,
+    vote: Vote,
+    has_quorum: bool,
 }
 
 /// One search.
@@ -120,7 +128,7 @@ impl LeaderSearch {
 
     pub(super) fn receive(&mut self, now: Now, from: Sid, heard: &Notification, config: ElectionConfig) {
         let Notification { state, vote, .. } = *heard;
-        let members = (state == PeerState::Leading).then(|| heard.members()).flatten();
+        let members = if state == PeerState::Leading { heard.members() } else { None };
         let before = self.heard.insert(from, Heard { state, vote, members }).map(|old| (old.state, old.vote));
         if before == Some((state, vote)) {
             return;
@@ -160,10 +168,13 @@ impl LeaderSearch {
         }
         let membership = quorums.membership();
         let is_observer = membership.observes(context.me, context.config.observer_writes);
-        let vote = match self.own {
-            _ if is_observer => Vote::of_observer(context.round),
-            OwnHistory::Lost => Vote::new(context.me.0, self.own.reported(), context.round),
-            OwnHistory::Replaceable | OwnHistory::Known(_) => self.vote(context, now, membership),
+        let vote = if is_observer {
+            Vote::of_observer(context.round)
+        } else {
+            match self.own {
+                OwnHistory::Lost => Vote::new(context.me.0, self.own.reported(), context.round),
+                OwnHistory::Replaceable | OwnHistory::Known(_) => self.vote(context, now, membership),
+            }
         };
         if self.sent != Some(vote) {
             let is_lower = |sent: Vote| vote.round == sent.round && vote.candidate() < sent.candidate();
@@ -172,8 +183,9 @@ impl LeaderSearch {
             self.note_change(now, context.config);
         }
         let elected = self.count_votes(context, now, vote, quorums);
-        self.candidacy
-            .schedule(now, self.choice.is_some_and(|choice| choice.sid == context.me) && self.final_at.is_none());
+        let votes_for_itself = self.choice.is_some_and(|choice| choice.sid == context.me);
+        let lacks_quorum = votes_for_itself && self.final_at.is_none();
+        self.candidacy.schedule(now, lacks_quorum);
         self.send(context, now, vote, membership);
         elected.map(|leader| (leader, vote))
     }
@@ -181,34 +193,40 @@ impl LeaderSearch {
     /// E1: a server that says itself that it leads. Its word is enough if this server can be part of its quorum. Otherwise it
     /// must have a quorum already.
     fn existing_leader(&self, context: &Context, quorums: Quorums<'_>) -> Option<(Sid, Vote)> {
-        let claims = self.heard.iter().filter_map(|(sid, heard)| {
-            let claims_lead = heard.state == PeerState::Leading && heard.vote.leader == sid.0;
-            if !claims_lead || !self.is_eligible(context, *sid, heard.vote.history(), quorums.membership()) {
-                return None;
-            }
-            let follows = |sid| {
-                self.heard
-                    .get(&sid)
-                    .is_some_and(|other| other.state != PeerState::Looking && other.vote.leader == heard.vote.leader)
-            };
-            let members = heard.members.as_ref().unwrap_or_else(|| quorums.membership().committed());
-            let has_quorum =
-                members.is_quorum(follows) || quorums.oracle() != Oracle::Absent && members.voters().count() == 2;
-            (has_quorum || self.own.is_covered_by(heard.vote.history())).then_some((has_quorum, *sid, heard.vote))
-        });
-        let best = claims.max_by_key(|(has_quorum, sid, vote)| (*has_quorum, vote.history(), *sid));
-        best.map(|(_, sid, vote)| (sid, vote))
+        let claims = self.heard.iter().filter_map(|(sid, heard)| self.claim_of(context, *sid, heard, quorums));
+        let best = claims.max_by_key(|claim| (claim.has_quorum, claim.vote.history(), claim.sid))?;
+        Some((best.sid, best.vote))
+    }
+
+    /// `None` unless `heard`, the last notification of `sid`, says that it leads, and this server would follow it.
+    fn claim_of(&self, context: &Context, sid: Sid, heard: &Heard, quorums: Quorums<'_>) -> Option<Claim> {
+        let claims_lead = heard.state == PeerState::Leading && heard.vote.leader == sid.0;
+        if !claims_lead || !self.is_eligible(context, sid, heard.vote.history(), quorums.membership()) {
+            return None;
+        }
+        let has_decided_for_it = |other: &Heard| other.state != PeerState::Looking && other.vote.leader == sid.0;
+        let follows = |voter: Sid| self.heard.get(&voter).is_some_and(has_decided_for_it);
+        let members = heard.members.as_ref().unwrap_or_else(|| quorums.membership().committed());
+        let may_lead_alone = quorums.oracle() != Oracle::Absent && members.voters().count() == 2;
+        let has_quorum = members.is_quorum(follows) || may_lead_alone;
+        if !has_quorum && !self.own.is_covered_by(heard.vote.history()) {
+            return None;
+        }
+        Some(Claim { sid, vote: heard.vote, has_quorum })
     }
 
     /// E2: whether this server would follow `sid` with `history`. A server without data must not begin a second history beside
     /// one that a voter has.
     fn is_eligible(&self, context: &Context, sid: Sid, history: StateSummary, membership: &Membership) -> bool {
+        if !membership.is_electable(sid) || context.unreachable.contains(&sid) || context.avoided.contains_key(&sid) {
+            return false;
+        }
+        if history != StateSummary::EMPTY {
+            return true;
+        }
         let has_data =
             |(sid, heard): (&Sid, &Heard)| membership.is_voter(*sid) && heard.vote.history() > StateSummary::EMPTY;
-        membership.is_electable(sid)
-            && !context.unreachable.contains(&sid)
-            && !context.avoided.contains_key(&sid)
-            && (history != StateSummary::EMPTY || context.bootstraps_at.is_none() && !self.heard.iter().any(has_data))
+        context.bootstraps_at.is_none() && !self.heard.iter().any(has_data)
     }
 
     /// The other voters that take part in this election. One that has decided for a server which is still voting is among them:
@@ -226,33 +244,39 @@ impl LeaderSearch {
             .collect()
     }
 
+    /// This server as a candidate, if it stands for election.
+    fn own_candidate(&self, context: &Context, membership: &Membership) -> Option<Candidate> {
+        let OwnHistory::Known(history) = self.own else { return None };
+        let stands = membership.may_lead(context.me)
+            && !self.candidacy.is_withdrawn
+            && self.is_eligible(context, context.me, history, membership);
+        stands.then_some(Candidate { history, sid: context.me })
+    }
+
     /// E3: the best candidate that a voter names in the highest round.
     fn vote(&mut self, context: &mut Context, now: Now, membership: &Membership) -> Vote {
         let voting = || self.heard.iter().filter(|(sid, heard)| heard.is_voting() && membership.is_voter(**sid));
         self.candidacy.update(now, self.participants(context.me, membership), context);
-        let own = match self.own {
-            OwnHistory::Known(history) if membership.may_lead(context.me) && !self.candidacy.is_withdrawn => self
-                .is_eligible(context, context.me, history, membership)
-                .then_some(Candidate { history, sid: context.me }),
-            OwnHistory::Known(_) | OwnHistory::Replaceable | OwnHistory::Lost => None,
-        };
-        let is_acceptable = |candidate: &Candidate, round| {
-            let stands = match self.heard.get(&candidate.sid) {
-                _ if candidate.sid == context.me => own == Some(*candidate),
-                heard => !heard.is_some_and(|heard| heard.withdraws(*candidate, round)),
+        let own = self.own_candidate(context, membership);
+        let is_acceptable = |candidate: &Candidate, round: i64| {
+            let stands = if candidate.sid == context.me {
+                own == Some(*candidate)
+            } else {
+                !self.heard.get(&candidate.sid).is_some_and(|heard| heard.withdraws(*candidate, round))
             };
             stands
                 && self.own.is_covered_by(candidate.history)
                 && self.is_eligible(context, candidate.sid, candidate.history, membership)
         };
-        let best_in = |round| {
+        let best_in = |round: i64| {
             // Apache servers ignore a vote for nobody, and its round. So a server that does not stand takes a candidate of an
             // older round along into its own.
             let is_current = |(sid, heard): &(&Sid, &Heard)| {
-                heard.vote.round == round || own.is_none() && heard.vote.leader == sid.0
+                let is_taken_along = own.is_none() && heard.vote.leader == sid.0;
+                heard.vote.round == round || is_taken_along
             };
             let named = voting().filter(is_current).filter_map(|(_, heard)| heard.vote.candidate());
-            let kept = self.choice.filter(|_| round == context.round);
+            let kept = if round == context.round { self.choice } else { None };
             named.chain(own).chain(kept).filter(|candidate| is_acceptable(candidate, round)).max()
         };
         let mut round = voting().map(|(_, heard)| heard.vote.round).fold(context.round, i64::max);
@@ -261,7 +285,8 @@ impl LeaderSearch {
             round = round.saturating_add(1);
         }
         let choice = best_in(round);
-        (self.choice, context.round) = (choice, round);
+        self.choice = choice;
+        context.round = round;
         match choice {
             Some(Candidate { history, sid }) => Vote::new(sid.0, history, round),
             None => Vote::new(NO_SERVER, self.own.reported(), round),
@@ -285,7 +310,8 @@ impl LeaderSearch {
             let has_voted = |heard: &Heard| {
                 // A server with newer data that has withdrawn stands again as soon as it hears of the others (E5).
                 let may_stand = heard.vote.leader == NO_SERVER && heard.vote.history() > choice.history;
-                heard.vote.round == vote.round && !may_stand || heard.state == PeerState::Looking && !heard.is_voting()
+                let only_asks = heard.state == PeerState::Looking && !heard.is_voting();
+                (heard.vote.round == vote.round && !may_stand) || only_asks
             };
             // A connection also ends when it is replaced, so a server with newer data gets the time to come back.
             let has_newer_data = context.candidacies.get(&sid).is_some_and(|history| *history > choice.history);
@@ -293,9 +319,9 @@ impl LeaderSearch {
             agrees(sid) || is_gone || heard(sid).is_some_and(has_voted)
         };
         let final_at = *self.final_at.get_or_insert(now.instant + context.config.finalize_wait);
-        let is_final =
-            context.attempts.failures() < QUICK_ATTEMPTS && quorums.membership().voters().into_iter().all(is_settled);
-        (is_final || final_at <= now.instant).then_some(choice.sid)
+        let may_end_early = context.attempts.failures() < QUICK_ATTEMPTS;
+        let ends_early = may_end_early && quorums.membership().voters().into_iter().all(is_settled);
+        if ends_early || final_at <= now.instant { Some(choice.sid) } else { None }
     }
 
     /// Sends the vote to everybody if it has changed or is due again, and otherwise to those that may have missed it.
@@ -306,7 +332,9 @@ impl LeaderSearch {
             self.resend_at = now.instant + self.resends.grow(context.config.resend_min, context.config.resend_max);
         }
         let mut to = std::mem::take(&mut self.uninformed);
-        if self.sent.replace(vote) != Some(vote) || is_due {
+        let has_changed = self.sent != Some(vote);
+        self.sent = Some(vote);
+        if has_changed || is_due {
             to.append(&mut self.audience(membership));
         }
         context.send(to, PeerState::Looking, vote, membership);
@@ -359,21 +387,31 @@ impl Candidacy {
             if self.is_withdrawn {
                 self.retries.fail(now.instant);
             }
-            (self.is_withdrawn, self.changed_at, self.waits_since) = (!self.is_withdrawn, now.instant, None);
+            self.is_withdrawn = !self.is_withdrawn;
+            self.changed_at = now.instant;
+            self.waits_since = None;
         }
     }
 
     /// `lacks_quorum`: this server votes for itself, and no quorum agrees.
     fn schedule(&mut self, now: Now, lacks_quorum: bool) {
-        let waits = self.is_withdrawn || lacks_quorum && !self.participants.is_empty();
-        self.waits_since = waits.then(|| self.waits_since.unwrap_or(now.instant));
+        let waits = self.is_withdrawn || (lacks_quorum && !self.participants.is_empty());
+        if !waits {
+            self.waits_since = None;
+        } else if self.waits_since.is_none() {
+            self.waits_since = Some(now.instant);
+        }
     }
 
     /// When this server withdraws or stands again: once the votes stop changing, or once every participant has had time for an
     /// attempt. Candidates that cannot win may keep the votes changing for ever.
     fn next_change_at(&self) -> Option<Instant> {
-        let wait = self.retries.grow(self.first_timeout, CANDIDACY_TIMEOUT_MAX) * (1 + u64::from(self.is_withdrawn));
+        let timeout = self.retries.grow(self.first_timeout, CANDIDACY_TIMEOUT_MAX);
+        let wait = if self.is_withdrawn { 2 * timeout } else { timeout };
         let attempts = self.participants.len() as u64 + 1;
-        Some((self.changed_at + wait).min(self.waits_since? + attempts * wait))
+        let votes_settled_at = self.changed_at + wait;
+        let waits_since = self.waits_since?;
+        let all_have_tried_at = waits_since + attempts * wait;
+        Some(votes_settled_at.min(all_have_tried_at))
     }
 }

@@ -43,6 +43,15 @@ struct Server {
     leader: Option<i64>,
 }
 
+/// What the tests compare of a notification that a server has sent.
+#[derive(PartialEq, Eq, Debug)]
+struct Sent {
+    to: i64,
+    state: PeerState,
+    leader: i64,
+    round: i64,
+}
+
 /// Servers whose messages arrive at once.
 struct Room {
     /// The members of servers that start without members of their own.
@@ -65,7 +74,9 @@ impl Room {
     }
 
     fn start_with(&mut self, id: i64, own: OwnHistory, membership: Membership) {
-        self.servers.values_mut().for_each(|other| other.election.connected(Sid(id), &other.membership));
+        for other in self.servers.values_mut() {
+            other.election.connected(Sid(id), &other.membership);
+        }
         let election = Election::new(Sid(id), ElectionConfig::default());
         self.servers.insert(id, Server { election, membership, leader: None });
         self.look_again(id, own);
@@ -83,7 +94,9 @@ impl Room {
 
     fn lose(&mut self, id: i64) {
         self.servers.remove(&id);
-        self.servers.values_mut().for_each(|other| other.election.unreachable(Sid(id)));
+        for other in self.servers.values_mut() {
+            other.election.unreachable(Sid(id));
+        }
         self.settle();
     }
 
@@ -99,25 +112,31 @@ impl Room {
         let now = at(self.now_ms);
         let Some(server) = self.servers.get_mut(&to) else { return };
         if server.membership.is_electable(Sid(from)) {
-            message
-                .members()
-                .iter()
-                .chain(&message.second_members())
-                .for_each(|members| _ = server.membership.learn(members));
+            for members in [message.members(), message.second_members()].into_iter().flatten() {
+                server.membership.learn(&members);
+            }
         }
         server.election.receive(now, Sid(from), message, &server.membership);
         self.step(to);
     }
 
-    fn sent_by(&mut self, id: i64) -> Vec<(i64, PeerState, i64, i64)> {
+    fn sent_by(&mut self, id: i64) -> Vec<Sent> {
         let sent = std::iter::from_fn(|| self.server(id).election.poll_send());
-        sent.map(|(to, message)| (to.0, message.state, message.vote.leader, message.vote.round)).collect()
+        sent.map(|(to, Notification { state, vote, .. })| Sent {
+            to: to.0,
+            state,
+            leader: vote.leader,
+            round: vote.round,
+        })
+        .collect()
     }
 
     /// Delivers messages until no server sends any more.
     fn settle(&mut self) {
         let ids: Vec<_> = self.servers.keys().copied().collect();
-        ids.iter().for_each(|id| self.step(*id));
+        for id in &ids {
+            self.step(*id);
+        }
         for _ in 0..1000 {
             let next = ids.iter().find_map(|from| Some((*from, self.server(*from).election.poll_send()?)));
             let Some((from, (to, message))) = next else { return };
@@ -170,7 +189,9 @@ fn an_election_does_not_wait_for_servers_that_cannot_be_reached() {
 fn a_server_that_loses_the_leader_later_delays_nothing() {
     for (first, second) in [(1, 2), (2, 1)] {
         let mut room = Room::new(voters(&[1, 2, 3]));
-        (1..=3).for_each(|id| room.start(id, txns(1)));
+        for id in 1..=3 {
+            room.start(id, txns(1));
+        }
         assert_eq!(room.leaders(), [(1, 3), (2, 3), (3, 3)]);
         room.lose(3);
         room.look_again(first, txns(1));
@@ -183,7 +204,9 @@ fn a_server_that_loses_the_leader_later_delays_nothing() {
 #[test]
 fn an_election_is_decided_at_once_when_all_have_voted() {
     let mut room = Room::new(voters(&[1, 2, 3]));
-    [(1, 9), (2, 7), (3, 8)].into_iter().for_each(|(id, count)| room.start(id, txns(count)));
+    for (id, count) in [(1, 9), (2, 7), (3, 8)] {
+        room.start(id, txns(count));
+    }
     assert_eq!(room.leaders(), [(1, 1), (2, 1), (3, 1)]);
 }
 
@@ -241,7 +264,9 @@ fn a_leader_without_a_quorum_is_followed_only_by_servers_that_can_complete_it() 
 fn a_leader_that_has_not_said_so_itself_is_not_followed() {
     let mut room = Room::new(voters(&[1, 2, 3, 4, 5]));
     room.start(5, EMPTY);
-    (1..=3).for_each(|id| room.deliver(id, 5, &message(PeerState::Following, 4, txns(1), 1)));
+    for id in 1..=3 {
+        room.deliver(id, 5, &message(PeerState::Following, 4, txns(1), 1));
+    }
     room.wait(1000);
     assert_eq!(room.leaders(), []);
 }
@@ -250,7 +275,9 @@ fn a_leader_that_has_not_said_so_itself_is_not_followed() {
 fn a_server_that_lost_its_history_does_not_lead_even_if_all_others_still_follow_it() {
     let mut room = Room::new(voters(&[1, 2, 3]));
     room.start(3, OwnHistory::Lost);
-    (1..=2).for_each(|id| room.deliver(id, 3, &message(PeerState::Following, 3, txns(1), 1)));
+    for id in 1..=2 {
+        room.deliver(id, 3, &message(PeerState::Following, 3, txns(1), 1));
+    }
     room.wait(1000);
     assert_eq!(room.leaders(), []);
 }
@@ -270,7 +297,9 @@ fn a_server_that_lost_its_history_does_not_vote() {
 fn replaceable_servers_elect_only_a_server_with_data() {
     let mut room = Room::new(voters(&[1, 2, 3, 4, 5]));
     room.start(3, EMPTY);
-    (4..=5).for_each(|id| room.start(id, OwnHistory::Replaceable));
+    for id in 4..=5 {
+        room.start(id, OwnHistory::Replaceable);
+    }
     room.wait(5000);
     assert_eq!(room.leaders(), []);
     room.start(1, txns(1));
@@ -282,7 +311,9 @@ fn replaceable_servers_elect_only_a_server_with_data() {
 fn empty_servers_do_not_begin_a_second_history_beside_a_voter_with_data() {
     let mut room = Room::new(voters(&[1, 4, 5]));
     room.start_with(1, txns(1), changed(&[1, 2, 3], &[1, 4, 5]));
-    (4..=5).for_each(|id| room.start(id, EMPTY));
+    for id in 4..=5 {
+        room.start(id, EMPTY);
+    }
     for _ in 0..100 {
         room.wait(200);
         assert!(room.leaders().iter().all(|(id, leader)| *id != 1 && *leader == 1), "server 1 needs server 2 or 3");
@@ -301,13 +332,21 @@ fn empty_servers_do_not_begin_a_second_history_beside_a_voter_with_data() {
 fn votes_of_an_older_round_are_answered_and_ignored() {
     let mut room = Room::new(voters(&[1, 2, 3]));
     room.start(1, txns(1));
-    (0..2).for_each(|_| room.look_again(1, txns(1)));
+    for _ in 0..2 {
+        room.look_again(1, txns(1));
+    }
     room.deliver(3, 1, &message(PeerState::Looking, 3, txns(2), 2));
-    assert_eq!(room.sent_by(1), [(3, PeerState::Looking, 1, 3)]);
+    assert_eq!(room.sent_by(1), [Sent { to: 3, state: PeerState::Looking, leader: 1, round: 3 }]);
     room.deliver(3, 1, &message(PeerState::Looking, 3, txns(2), 2));
     assert_eq!(room.sent_by(1), [], "the same vote is not answered twice");
     room.deliver(3, 1, &message(PeerState::Looking, 3, txns(2), 7));
-    assert_eq!(room.sent_by(1), [(2, PeerState::Looking, 3, 7), (3, PeerState::Looking, 3, 7)]);
+    assert_eq!(
+        room.sent_by(1),
+        [
+            Sent { to: 2, state: PeerState::Looking, leader: 3, round: 7 },
+            Sent { to: 3, state: PeerState::Looking, leader: 3, round: 7 }
+        ]
+    );
 }
 
 #[test]
@@ -316,13 +355,21 @@ fn a_server_that_does_not_stand_takes_an_apache_candidate_into_its_round() {
     room.start(1, OwnHistory::Replaceable);
     room.look_again(1, OwnHistory::Replaceable);
     room.deliver(3, 1, &message(PeerState::Looking, 3, txns(2), 1));
-    assert_eq!(room.sent_by(1), [(2, PeerState::Looking, 3, 2), (3, PeerState::Looking, 3, 2)]);
+    assert_eq!(
+        room.sent_by(1),
+        [
+            Sent { to: 2, state: PeerState::Looking, leader: 3, round: 2 },
+            Sent { to: 3, state: PeerState::Looking, leader: 3, round: 2 }
+        ]
+    );
 }
 
 #[test]
 fn a_vote_for_a_candidate_that_is_gone_is_taken_back_in_a_new_round() {
     let mut room = Room::new(voters(&[1, 2, 3, 4, 5]));
-    [5, 1, 2].into_iter().for_each(|id| room.start(id, txns(1)));
+    for id in [5, 1, 2] {
+        room.start(id, txns(1));
+    }
     room.lose(5);
     room.start(3, txns(1));
     room.wait(200);
@@ -359,10 +406,13 @@ fn a_decided_server_answers_with_the_new_epoch_and_does_not_answer_an_echo() {
 
 #[test]
 fn servers_with_the_old_and_the_new_static_configuration_agree() {
-    let (old, new) = ([1, 2, 3], [1, 2, 3, 4, 5]);
+    let old = [1, 2, 3];
+    let new = [1, 2, 3, 4, 5];
     let mut room = Room::new(changed(&old, &new));
     room.start_with(1, txns(1), voters(&old));
-    [4, 5, 2].into_iter().for_each(|id| room.start(id, txns(1)));
+    for id in [4, 5, 2] {
+        room.start(id, txns(1));
+    }
     room.lose(3);
     assert_eq!(room.leaders(), [(1, 5), (2, 5), (4, 5), (5, 5)], "server 1 has heard of server 5 from server 2");
 }
@@ -389,7 +439,7 @@ fn a_candidate_withdraws_and_stands_again_although_other_votes_keep_changing() {
     for round in 1..=30 {
         room.now_ms += 100;
         room.deliver(1, 3, &message(PeerState::Looking, 1, txns(1), round));
-        named.extend(room.sent_by(3).iter().map(|(_, _, leader, _)| *leader));
+        named.extend(room.sent_by(3).iter().map(|sent| sent.leader));
     }
     named.dedup();
     assert_eq!(named, [3, NO_SERVER, 3]);
@@ -405,7 +455,7 @@ fn a_server_asks_again_soon_after_its_vote_may_have_elected_an_apache_server() {
     room.sent_by(1);
     room.now_ms += 200;
     room.step(1);
-    assert!(room.sent_by(1).contains(&(2, PeerState::Looking, 2, 1)));
+    assert!(room.sent_by(1).contains(&Sent { to: 2, state: PeerState::Looking, leader: 2, round: 1 }));
 }
 
 #[test]
@@ -413,7 +463,9 @@ fn a_leader_that_is_avoided_is_passed_over() {
     let mut room = Room::new(voters(&[1, 2, 3]));
     room.start(3, txns(9));
     for id in [1, 2] {
-        room.servers.values_mut().for_each(|server| server.election.connected(Sid(id), &server.membership));
+        for server in room.servers.values_mut() {
+            server.election.connected(Sid(id), &server.membership);
+        }
         let mut election = Election::new(Sid(id), ElectionConfig::default());
         election.avoid(Sid(3), Instant::from_millis(2000));
         election.look(at(0), txns(1));

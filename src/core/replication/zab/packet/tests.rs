@@ -26,7 +26,9 @@ fn a_packet_is_decoded_once_it_is_complete() {
 fn the_packets_of_a_message_are_counted() {
     let mut bytes = Vec::new();
     let inform = Packet::Inform { zxid: Zxid(7), txn: Bytes::from_static(b"txn") };
-    [inform, Packet::Ping(Zxid(9)), Packet::UpToDate].iter().for_each(|packet| packet.encode(&mut bytes));
+    for packet in [inform, Packet::Ping(Zxid(9)), Packet::UpToDate] {
+        packet.encode(&mut bytes);
+    }
     assert_eq!(scan_packets(&bytes), (3, Some(Zxid(9))));
     assert_eq!(scan_packets(&bytes[..bytes.len() - 1]).0, 2);
     assert_eq!(scan_packets(b""), (0, None));
@@ -71,7 +73,8 @@ fn a_false_length_is_an_error_and_reserves_no_memory() {
 
 #[test]
 fn leader_info_has_additions_for_zkd_learners() {
-    let (zxid, epochs) = (Zxid::new(3, 0), Some(EpochHistory::default()));
+    let zxid = Zxid::new(3, 0);
+    let epochs = Some(EpochHistory::default());
     let decode = |bytes: &Bytes| Packet::decode(bytes, Recipient::Learner, MAX).map(|decoded| decoded.map(|(_, p)| p));
     let members = |text| Ensemble::parse(text).expect("members");
     let joint = vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2")];
@@ -136,8 +139,12 @@ fn a_stopping_leader_hands_over_in_the_bytes_of_earlier_releases() {
 #[test]
 fn the_largest_cards_pass_the_smallest_maxbuffer() {
     let address = || Some("a".repeat(512));
-    let (client_address, secure_client_address, admin_url) = (address(), address(), address());
-    let card = MemberCard { client_address, secure_client_address, admin_url, ..MemberCard::default() };
+    let card = MemberCard {
+        client_address: address(),
+        secure_client_address: address(),
+        admin_url: address(),
+        ..MemberCard::default()
+    };
     let packet = Packet::Cards((0..=255).map(|sid| (Sid(sid), card.clone())).collect());
     let bytes = packet.to_bytes();
     assert_eq!(Packet::decode(&bytes, Recipient::Learner, 1024), Ok(Some((bytes.len(), packet))));
