@@ -58,10 +58,10 @@ pub(super) fn console(value: &mut ValueText<'_>) -> ValueResult<ConsoleAccess> {
 
 /// Parses `admin.commandURL`, and removes trailing slashes.
 pub(super) fn url(value: &mut ValueText<'_>) -> ValueResult<String> {
-    match value.text.starts_with('/') && !value.text.contains(['?', '#', ' ', '"', '<']) {
-        true => Ok(value.text.trim_end_matches('/').to_owned()),
-        false => expected("a path like /commands"),
+    if !value.text.starts_with('/') || value.text.contains(['?', '#', ' ', '"', '<']) {
+        return expected("a path like /commands");
     }
+    Ok(value.text.trim_end_matches('/').to_owned())
 }
 
 #[cfg(test)]

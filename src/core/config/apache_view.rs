@@ -137,10 +137,10 @@ impl ApacheView {
         };
         let mut set: BTreeMap<_, _> = view.lines.iter().filter(|line| view.reads(line)).map(by_name).collect();
         // Apache still falls back on this property's old name.
-        let old = system.iter().filter(|(name, _)| name == "fsync.warningthresholdms");
-        let old = old.map(|(name, value)| (format!("zookeeper.{name}"), value.clone()));
-        let last: BTreeMap<_, _> =
-            old.chain(system.iter().filter(|(name, _)| is_zookeeper_property(name)).cloned()).collect();
+        let with_old_name = system.iter().filter(|(name, _)| name == "fsync.warningthresholdms");
+        let renamed = with_old_name.map(|(name, value)| (format!("zookeeper.{name}"), value.clone()));
+        let current = system.iter().filter(|(name, _)| is_zookeeper_property(name)).cloned();
+        let last: BTreeMap<_, _> = renamed.chain(current).collect();
         for (name, value) in &last {
             let key = usual_name(name);
             match set.get(key) {
@@ -179,8 +179,11 @@ impl ApacheView {
             self.refused.push(setting.refuse("no white space or carriage return around the value".to_owned()));
             return None;
         }
-        let read = keys::read(&mut Config::default(), &setting, ValueContext::default());
-        read.map_err(|error| self.refused.push(error)).ok().map(|_| setting)
+        if let Err(error) = keys::read(&mut Config::default(), &setting, ValueContext::default()) {
+            self.refused.push(error);
+            return None;
+        }
+        Some(setting)
     }
 
     /// Makes relative paths absolute, for a server that may not run in Apache's working directory. Those in the file are left as
@@ -204,7 +207,8 @@ impl ApacheView {
         let names: BTreeSet<_> = zkd.keys().chain(self.values.keys()).filter(is_apaches).collect();
         let mut differences = Vec::new();
         for name in names {
-            let (apache, own) = (self.values.get(name), zkd.get(name));
+            let apache = self.values.get(name);
+            let own = zkd.get(name);
             if meaning(name, apache) != meaning(name, own) {
                 let is_overridden = own.is_some_and(|own| own.place == SettingSource::CommandLine);
                 differences.push(SettingDifference { is_overridden, ..self.difference(name, apache) });
@@ -237,7 +241,8 @@ impl ApacheView {
         let mut outranked = Vec::new();
         for (name, option) in &last_options {
             let line = self.lines.iter().rfind(|line| usual_name(&line.key) == name && !line.value.is_empty());
-            let (Some(line), Some(option)) = (line.and_then(resolved), resolved(option)) else { continue };
+            let Some(line) = line.and_then(resolved) else { continue };
+            let Some(option) = resolved(option) else { continue };
             if meaning(name, Some(&line)) != meaning(name, Some(&option)) {
                 outranked.push(self.difference(name, Some(&option)));
             }
@@ -279,7 +284,8 @@ impl ApacheView {
     #[must_use]
     pub fn read_differently(&self) -> Vec<String> {
         let sentence = |setting: &Setting| {
-            let (key, row) = (&setting.key, Key::find(&setting.key).filter(|row| row.in_apache != InApache::Absent)?);
+            let key = &setting.key;
+            let row = Key::find(key).filter(|row| row.in_apache != InApache::Absent)?;
             let (normal, remarks) = keys::read(&mut Config::default(), setting, ValueContext::default()).ok()?;
             let is_octal =
                 setting.value.strip_prefix('0').is_some_and(|rest| rest.parse::<u64>().is_ok_and(|number| number > 7));
@@ -288,7 +294,8 @@ impl ApacheView {
                     "Apache may read the value of {key} as an octal number, and zkd does not; write it without a leading 0"
                 ));
             }
-            remarks.iter().any(|remark| matches!(remark, Remark::Respelt(_))).then(|| {
+            let is_respelt = remarks.iter().any(|remark| matches!(remark, Remark::Respelt(_)));
+            is_respelt.then(|| {
                 format!("the value of {key} matches nothing in Apache, and would take effect in zkd; remove it, or write it as the notes say")
             })
         };
@@ -335,7 +342,8 @@ impl SettingDifference {
         if self.read_line.as_ref().is_some_and(|line| line.has_value) {
             return None;
         }
-        self.value().filter(|_| self.apache.is_some() || self.is_overridden)
+        // Where Apache has its default, zkd has it too once the other lines are gone, unless the value is overridden.
+        if self.apache.is_some() || self.is_overridden { self.value() } else { None }
     }
 }
 
@@ -343,8 +351,9 @@ impl SettingDifference {
 /// has the same values as before.
 #[must_use]
 pub fn with_settings(bytes: &[u8], differences: &[SettingDifference]) -> Vec<u8> {
+    let mark_bytes = if bytes.starts_with("\u{feff}".as_bytes()) { 3 } else { 0 };
+    let (mark, bytes) = bytes.split_at(mark_bytes);
     // Read as ISO-8859-1, every byte stays as it is, whatever the encoding.
-    let (mark, bytes) = bytes.split_at(if bytes.starts_with("\u{feff}".as_bytes()) { 3 } else { 0 });
     let text: String = bytes.iter().copied().map(char::from).collect();
     let end = if text.contains("\r\n") { "\r\n" } else { "\n" };
     let line = |one: &SettingDifference| Some(format!("{}={}{end}", one.line_key(), escaped_value(one.line_value()?)));
@@ -402,9 +411,11 @@ fn reads_property(name: &str) -> bool {
 
 /// The normal form of a value; `None` for the default, and for a value that zkd ignores.
 pub(super) fn meaning(name: &str, setting: Option<&Setting>) -> Option<Secret> {
-    let setting = match keys::fallback(setting?) {
-        Some((instead, _)) => instead?,
-        None => setting?.clone(),
+    let written = setting?;
+    let setting = match keys::fallback(written) {
+        Some((Some(instead), _)) => instead,
+        Some((None, _)) => return None,
+        None => written.clone(),
     };
     let mut config = Config::default();
     let Ok((normal, remarks)) = keys::read(&mut config, &setting, ValueContext::default()) else {
@@ -415,7 +426,8 @@ pub(super) fn meaning(name: &str, setting: Option<&Setting>) -> Option<Secret> {
         KeyDefault::Unset | KeyDefault::Described(_) => normal.0.is_empty(),
     };
     let is_ignored = remarks.iter().any(|remark| matches!(remark, Remark::Ignored(_)));
-    (config != Config::default() || !(is_default || is_ignored)).then_some(normal)
+    let changes_nothing = config == Config::default();
+    if changes_nothing && (is_default || is_ignored) { None } else { Some(normal) }
 }
 
 #[cfg(test)]

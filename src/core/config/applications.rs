@@ -8,6 +8,7 @@ use super::{ApplicationConfig, Secret, Setting, SettingSource, ValueContext, ide
 use crate::wire::path;
 
 const RULE_SYNTAX: &str = "subtrees and who may use them, for example `path=/kafka read=/shared for x509:CN=kafka`";
+const REVOCATION_SYNTAX: &str = "a time and an identity, for example `2026-01-31T12:00:00Z for x509:CN=kafka`";
 const SECRET_CHARS_MIN: usize = 32;
 
 /// What happens to a request that a rule forbids. A greater mode is stricter.
@@ -103,10 +104,9 @@ impl AppRule {
 fn subtree(value: &mut ValueText<'_>, text: &str) -> ValueResult<String> {
     let path = text.replace("%20", " ").replace("%25", "%");
     let path = znode_path(&path).map_err(|error| Expected(format!("the path of a znode, but {error}")))?;
-    if path
-        .split('/')
-        .any(|name| name.ends_with([',', ';', ' ', '*']) || name.contains(",path=") || name.contains(",read="))
-    {
+    let looks_like_list_or_pattern =
+        |name: &str| name.ends_with([',', ';', ' ', '*']) || name.contains(",path=") || name.contains(",read=");
+    if path.split('/').any(looks_like_list_or_pattern) {
         value.unusable(format!(
             "\"{path}\" is read as one znode, not as a list or a pattern; name the top of each subtree by itself, as in \
              `path=/a path=/b` or `--path /a --path /b`"
@@ -118,7 +118,10 @@ fn subtree(value: &mut ValueText<'_>, text: &str) -> ValueResult<String> {
 impl fmt::Display for AppRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (word, paths) in [("path", &self.paths), ("read", &self.read_paths)] {
-            paths.iter().try_for_each(|path| write!(f, "{word}={} ", path.replace('%', "%25").replace(' ', "%20")))?;
+            for path in paths {
+                let escaped = path.replace('%', "%25").replace(' ', "%20");
+                write!(f, "{word}={escaped} ")?;
+            }
         }
         write!(f, "{} for {}:{}", self.mode.name(), self.scheme, self.id)
     }
@@ -134,7 +137,8 @@ impl ApplicationConfig {
     /// Whether the `rateLimit` with this name belongs to an application that is only reported.
     #[must_use]
     pub fn reports_rate(&self, name: &str) -> bool {
-        name.strip_prefix("app.").and_then(|name| self.rules.get(name)).is_some_and(|rule| rule.mode == AppMode::Report)
+        let Some(application) = name.strip_prefix("app.") else { return false };
+        self.rules.get(application).is_some_and(|rule| rule.mode == AppMode::Report)
     }
 }
 
@@ -162,20 +166,19 @@ impl RevokedIdentity {
     }
 
     pub(super) fn parse(value: &mut ValueText<'_>) -> ValueResult<Self> {
-        let read = value.text.split_once(" for ").and_then(|(time, who)| {
-            let until = time.trim().parse::<jiff::Timestamp>().ok()?.as_second();
+        let Some((time, who)) = value.text.split_once(" for ") else { return expected(REVOCATION_SYNTAX) };
+        let Ok(until) = time.trim().parse::<jiff::Timestamp>() else { return expected(REVOCATION_SYNTAX) };
+        let id = if who == "x509:" {
             // The id of a certificate without a subject is empty.
-            let id = match who {
-                "x509:" => String::new(),
-                _ => identity(value, who, true).filter(|(scheme, _)| scheme == "x509")?.1,
-            };
-            value.means(format_args!("{time} for x509:{id}"));
-            Some(Self { id, until })
-        });
-        read.map_or_else(
-            || expected("a time and an identity, for example `2026-01-31T12:00:00Z for x509:CN=kafka`"),
-            Ok,
-        )
+            String::new()
+        } else {
+            match identity(value, who, true) {
+                Some((scheme, id)) if scheme == "x509" => id,
+                _ => return expected(REVOCATION_SYNTAX),
+            }
+        };
+        value.means(format_args!("{time} for x509:{id}"));
+        Ok(Self { id, until: until.as_second() })
     }
 }
 

@@ -49,16 +49,20 @@ impl Config {
     /// and the changes. `committed` are the ensemble's members now, which a reconfiguration may have changed since the start.
     #[must_use]
     pub fn reloaded(&self, new: &Self, committed: Option<&DynamicConfig>) -> (Self, ConfigChanges) {
-        let (mut result, mut changes) = (self.clone(), ConfigChanges::default());
+        let mut result = self.clone();
+        let mut changes = ConfigChanges::default();
         keys::copy_reloadable(&mut result, new);
         // With `skipACL`, any client could change the shared settings.
         result.sharing.is_enabled &= !self.skip_acl;
         if !self.accepts_tickets() && !new.accepts_tickets() {
             result.sasl.logins.clone_from(&new.sasl.logins);
         }
-        let (old_values, new_values) = (self.written.effective().collect(), new.written.effective().collect());
-        for (key, old_value, new_value) in differences(&old_values, &new_values) {
-            let (old_value, new_value) = (old_value.copied(), new_value.copied());
+        let old_values: BTreeMap<_, _> = self.written.effective().collect();
+        let new_values: BTreeMap<_, _> = new.written.effective().collect();
+        for difference in differences(&old_values, &new_values) {
+            let key = difference.key;
+            let old_value = difference.old.copied();
+            let new_value = difference.new.copied();
             let is_reloadable =
                 Key::find(key).is_some_and(|row| row.is_reloadable) && !(key == "sharedSettings" && self.skip_acl);
             if is_reloadable {
@@ -87,8 +91,9 @@ impl Config {
         // Line numbers move when other lines are edited.
         let without_place = |text: &'_ str| text.split_once(": ").map(|(_, rest)| rest.to_owned());
         let is_old = |text: &str| self.notes.iter().any(|old| without_place(&old.text) == without_place(text));
-        let mut texts = new.notes.iter().map(|note| note.text.as_str()).filter(|text| !is_old(text));
-        texts.find_map(|text| Some(text.split_once(keys::INVALID_VALUE)?.0.trim_end_matches([';', ' '])))
+        let mut new_texts = new.notes.iter().map(|note| note.text.as_str()).filter(|text| !is_old(text));
+        let (error, _) = new_texts.find_map(|text| text.split_once(keys::INVALID_VALUE))?;
+        Some(error.trim_end_matches([';', ' ']))
     }
 
     const fn accepts_tickets(&self) -> bool {
@@ -113,19 +118,17 @@ impl Config {
     }
 
     fn compare_logins(&self, new: &Self, changes: &mut ConfigChanges) {
-        let (old_sasl, new_sasl) = (&self.sasl, &new.sasl);
+        let old_sasl = &self.sasl;
+        let new_sasl = &new.sasl;
         let mut compare = |section: &str, is_same: bool, was_set: bool, is_set: bool| {
             if !is_same {
                 changes.needs_restart.push(SettingChange::hidden(&format!("JAAS section {section}"), was_set, is_set));
             }
         };
-        let (old, new_own) = (&old_sasl.quorum.own, &new_sasl.quorum.own);
-        compare(
-            &new_sasl.quorum.learner_section,
-            own_login(old) == own_login(new_own),
-            old.is_some(),
-            new_own.is_some(),
-        );
+        let old_own = &old_sasl.quorum.own;
+        let new_own = &new_sasl.quorum.own;
+        let is_same_login = own_login(old_own) == own_login(new_own);
+        compare(&new_sasl.quorum.learner_section, is_same_login, old_own.is_some(), new_own.is_some());
         let mut compare_accepted = |section: &str, old: &Option<AcceptedLogins>, new: &Option<AcceptedLogins>| {
             compare(section, accepted_logins(old) == accepted_logins(new), old.is_some(), new.is_some());
         };
@@ -134,8 +137,9 @@ impl Config {
             return compare_accepted(&new_sasl.section, &old_sasl.logins, &new_sasl.logins);
         }
         let users = |config: &Self| config.sasl.logins.as_ref().and_then(AcceptedLogins::users).cloned();
-        let (old_users, new_users) = (users(self).unwrap_or_default(), users(new).unwrap_or_default());
-        for (user, old, new) in differences(&old_users, &new_users) {
+        let old_users = users(self).unwrap_or_default();
+        let new_users = users(new).unwrap_or_default();
+        for Difference { key: user, old, new } in differences(&old_users, &new_users) {
             changes.applied.push(SettingChange::hidden(&format!("JAAS user {user}"), old.is_some(), new.is_some()));
         }
     }
@@ -145,44 +149,57 @@ impl Config {
             let my_id = config.my_id.map(|id| ("myid".to_owned(), id.0.to_string()));
             members.entries().chain(my_id).collect::<BTreeMap<_, _>>()
         };
-        let (at_start, read) = (entries(self, &self.members), entries(new, &new.members));
+        let at_start = entries(self, &self.members);
+        let read = entries(new, &new.members);
         let in_effect = match committed {
             Some(committed) if self.reconfig && read != at_start => entries(self, committed),
             Some(_) | None => at_start,
         };
-        for (key, old, new) in differences(&in_effect, &read) {
+        for Difference { key, old, new } in differences(&in_effect, &read) {
             changes.needs_restart.push(SettingChange::new(key, old.map(String::as_str), new.map(String::as_str)));
         }
     }
 
     fn new_warnings(&self, new: &Self) -> Vec<String> {
         let notes = new.notes.iter().filter(|note| note.level == NoteLevel::Warning && !self.notes.contains(note));
-        let edited = differences(&self.written.in_file, &new.written.in_file);
-        let overridden = edited
-            .filter(|(key, _, value)| value.is_some() && new.written.effective.get(*key).map(|it| &it.text) != *value);
-        let overridden = overridden.map(|(key, ..)| {
-            format!("{key} has changed in the file, but has no effect there: the server's command line or environment sets it")
-        });
-        notes.map(|note| note.text.clone()).chain(overridden).collect()
+        let mut warnings: Vec<_> = notes.map(|note| note.text.clone()).collect();
+        for Difference { key, new: in_file, .. } in differences(&self.written.in_file, &new.written.in_file) {
+            let in_effect = new.written.effective.get(key).map(|value| &value.text);
+            if in_file.is_some() && in_effect != in_file {
+                warnings.push(format!(
+                    "{key} has changed in the file, but has no effect there: the server's command line or environment sets it"
+                ));
+            }
+        }
+        warnings
     }
 }
 
 /// The defaults with one setting. That tells whether two values mean the same, and whether a key has any effect.
 fn effect_of(key: &str, value: Option<&str>) -> Config {
     let mut config = Config::default();
-    let _was_checked = value.map(|value| {
-        keys::read(&mut config, &Setting::new(SettingSource::CommandLine, key, value), ValueContext::default())
-    });
+    if let Some(value) = value {
+        let setting = Setting::new(SettingSource::CommandLine, key, value);
+        let _was_checked = keys::read(&mut config, &setting, ValueContext::default());
+    }
     config
+}
+
+/// A key with its value in each of two maps.
+struct Difference<'a, T> {
+    key: &'a str,
+    old: Option<&'a T>,
+    new: Option<&'a T>,
 }
 
 /// The keys whose values differ, with both values.
 fn differences<'a, K: AsRef<str> + Ord, T: PartialEq>(
     old: &'a BTreeMap<K, T>,
     new: &'a BTreeMap<K, T>,
-) -> impl Iterator<Item = (&'a str, Option<&'a T>, Option<&'a T>)> {
+) -> impl Iterator<Item = Difference<'a, T>> {
     let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
-    keys.into_iter().map(|key| (key.as_ref(), old.get(key), new.get(key))).filter(|(_, old, new)| old != new)
+    let all = keys.into_iter().map(|key| Difference { key: key.as_ref(), old: old.get(key), new: new.get(key) });
+    all.filter(|values| values.old != values.new)
 }
 
 fn copy_entry<T: Clone>(to: &mut BTreeMap<String, T>, from: &BTreeMap<String, T>, key: &str) {
@@ -201,7 +218,7 @@ fn accepted_logins(logins: &Option<AcceptedLogins>) -> Option<AcceptedLogins> {
     logins
 }
 
-/// The same for outgoing connections.
+/// The login for outgoing connections without its line in the file, which moves when other lines are edited.
 fn own_login(login: &Option<OwnLogin>) -> Option<OwnLogin> {
     let mut login = login.clone();
     if let Some(OwnLogin::Kerberos(client)) = &mut login {
@@ -267,7 +284,8 @@ mod tests {
     #[test]
     fn edited_members_need_a_restart() {
         let with = |host: &str| config(&format!("initLimit=5\nsyncLimit=5\nserver.1=a:1:2\nserver.2={host}:1:2"));
-        let (running, new) = (with("b"), with("c"));
+        let running = with("b");
+        let new = with("c");
         assert_eq!(keys_of(&running.reloaded(&new, Some(&new.members)).1.needs_restart), ["server.2"]);
     }
 }

@@ -126,7 +126,9 @@ impl ClientConfig {
         // `server.principal` takes precedence over `sasl.client.username`, regardless of their order.
         let (principals, others): (Vec<_>, Vec<_>) =
             others.into_iter().partition(|setting| setting.name() == "server.principal");
-        others.iter().chain(&principals).try_for_each(|setting| client.apply(setting))?;
+        for setting in others.iter().chain(&principals) {
+            client.apply(setting)?;
+        }
         if client.secure {
             client.apply_tls(&tls_settings)?;
         } else if others.iter().all(|setting| setting.name() != "client.secure") {
@@ -173,7 +175,8 @@ impl ClientConfig {
     }
 
     fn apply(&mut self, setting: &Setting) -> Result<(), ConfigError> {
-        let (key, value) = (setting.name(), &mut ValueText::new(setting, ValueContext::default()));
+        let key = setting.name();
+        let value = &mut ValueText::new(setting, ValueContext::default());
         let applied = match key {
             "client.secure" => flag(value).map(|v| self.secure = v),
             "disableAutoWatchReset" => flag(value).map(|v| self.restores_watches = !v),
@@ -186,7 +189,9 @@ impl ClientConfig {
             "server.principal" | "sasl.client.username" => text(value).map(|v| self.sasl.service = v),
             _ if key.starts_with("java.security.krb5.") && KEYS.contains(&key) => {
                 let mut server = Config { kerberos: self.sasl.kerberos.clone(), ..Config::default() };
-                return keys::apply(&mut server, setting).map(|_| self.sasl.kerberos = server.kerberos);
+                keys::apply(&mut server, setting)?;
+                self.sasl.kerberos = server.kerberos;
+                Ok(())
             }
             _ if WITHOUT_EFFECT.contains(&key) => Ok(()),
             _ => {

@@ -16,9 +16,12 @@ const HASH_BYTES_MIN: usize = 16;
 
 /// Splits `SCHEME:ID`. `whoami` prints a space after the colon.
 pub(super) fn split_identity(text: &str) -> Option<(String, &str)> {
-    text.split_once(':')
-        .map(|(scheme, id)| (scheme.trim().to_ascii_lowercase(), id.trim()))
-        .filter(|(_, id)| !id.is_empty())
+    let (scheme, id) = text.split_once(':')?;
+    let id = id.trim();
+    if id.is_empty() {
+        return None;
+    }
+    Some((scheme.trim().to_ascii_lowercase(), id))
 }
 
 pub(super) fn starts_with_scheme(text: &str) -> bool {
@@ -29,11 +32,13 @@ pub(super) fn starts_with_scheme(text: &str) -> bool {
 pub(super) fn identity(value: &mut ValueText<'_>, text: &str, with_hash: bool) -> Option<(String, String)> {
     let (scheme, typed) = split_identity(text)?;
     let id = match &*scheme {
-        "ip" => Network::parse(typed).map(|_| typed.to_owned())?,
+        "ip" if Network::parse(typed).is_some() => typed.to_owned(),
         "x509" => certificate_id(value, typed),
         "sasl" => user(value, typed),
         "digest" if with_hash => {
-            hash_bytes(typed).filter(|bytes| *bytes >= HASH_BYTES_MIN)?;
+            if hash_bytes(typed)? < HASH_BYTES_MIN {
+                return None;
+            }
             check_hash(value, typed);
             typed.to_owned()
         }
@@ -66,7 +71,8 @@ fn user(value: &mut ValueText<'_>, name: &str) -> String {
     if names_several(value, name) {
         return name.to_owned();
     }
-    if name.contains([',', ';']) && !name.contains('=') || name.contains('*') {
+    let looks_like_list = name.contains([',', ';']) && !name.contains('=');
+    if looks_like_list || name.contains('*') {
         value.unusable(format!(
             "the identity {name} is no list or pattern, and matches nobody; name one user in each key"
         ));
@@ -83,7 +89,8 @@ fn certificate_id(value: &mut ValueText<'_>, typed: &str) -> String {
     }
     // OpenSSL prints the kind of an alternative name before it.
     let name = ["URI:", "DNS:"].into_iter().find_map(|label| typed.strip_prefix(label)).unwrap_or(typed);
-    let (host, kind) = (name.to_ascii_lowercase(), value.context.client_identity);
+    let host = name.to_ascii_lowercase();
+    let kind = value.context.client_identity;
     let alternatives = [(ClientIdentity::Uri, name), (ClientIdentity::Dns, &host)];
     let is_literal = !value.setting.name().ends_with("Pattern");
     let alternative = alternatives
@@ -142,12 +149,17 @@ fn check_hash(value: &mut ValueText<'_>, id: &str) {
 
 /// The id of a superuser, which people also write with its scheme, as in an ACL.
 fn without_scheme<'a>(value: &mut ValueText<'a>, scheme: &str) -> &'a str {
-    let id = without_prefix(value.text, scheme)
-        .map(str::trim)
-        .filter(|id| *id != "*" && (scheme != "digest:" || id.contains(':')));
-    value.remarks.extend(id.map(|_| Remark::Respelt(format!("the same without {scheme}"))));
-    value.means(id.unwrap_or(value.text));
-    id.unwrap_or(value.text)
+    let mut id = value.text;
+    if let Some(rest) = without_prefix(value.text, scheme).map(str::trim) {
+        // `digest:HASH` is the id of a user with the name `digest`.
+        let is_user_name = scheme == "digest:" && !rest.contains(':');
+        if rest != "*" && !is_user_name {
+            value.remarks.push(Remark::Respelt(format!("the same without {scheme}")));
+            id = rest;
+        }
+    }
+    value.means(id);
+    id
 }
 
 pub(super) fn super_digest(value: &mut ValueText<'_>) -> ValueResult<String> {
@@ -163,8 +175,13 @@ pub(super) fn sasl_super(value: &mut ValueText<'_>) -> ValueResult<String> {
 
 /// An empty id would match every certificate without a subject.
 pub(super) fn x509_super(value: &mut ValueText<'_>) -> ValueResult<Option<String>> {
-    let typed = Some(without_scheme(value, "x509:")).filter(|id| !id.is_empty());
-    Ok(typed.map(|typed| certificate_id(value, typed)).inspect(|id| value.means(id)))
+    let typed = without_scheme(value, "x509:");
+    if typed.is_empty() {
+        return Ok(None);
+    }
+    let id = certificate_id(value, typed);
+    value.means(&id);
+    Ok(Some(id))
 }
 
 /// Returns what comes before and after the `*`.
@@ -190,12 +207,10 @@ pub(super) fn super_pattern(value: &mut ValueText<'_>) -> ValueResult<(String, S
 pub(super) fn operators(value: &mut ValueText<'_>) -> ValueResult<Vec<(String, String)>> {
     let mut items: Vec<String> = Vec::new();
     for part in value.text.split(',').filter(|part| !part.trim().is_empty()) {
-        match items
-            .last_mut()
-            .filter(|_| !starts_with_scheme(part.trim_start()) && Network::parse(part.trim()).is_none())
-        {
-            Some(item) => item.extend([",", part]),
-            None => items.push(part.to_owned()),
+        let begins_item = starts_with_scheme(part.trim_start()) || Network::parse(part.trim()).is_some();
+        match items.last_mut() {
+            Some(item) if !begins_item => item.extend([",", part]),
+            _ => items.push(part.to_owned()),
         }
     }
     let all = items.iter().map(|item| identity(value, item, true).filter(|(scheme, _)| scheme != "sasl"));

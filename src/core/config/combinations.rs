@@ -21,7 +21,9 @@ impl Config {
         if let Err(reason) = checked.and_then(|()| self.prometheus.check()) {
             return fail(&reason);
         }
-        self.doubts(|_| true).into_iter().for_each(|text| self.note(NoteLevel::Warning, text));
+        for text in self.doubts(|_| true) {
+            self.note(NoteLevel::Warning, text);
+        }
         let (min, max) = self.session_timeouts_ms();
         if min > max {
             return fail(&format!(
@@ -43,8 +45,8 @@ impl Config {
     /// Checks what an ensemble needs: participants, `initLimit`, `syncLimit`, one address for each server.
     pub(super) fn check_members(&mut self, file: &str) -> Result<(), ConfigError> {
         let fail = |reason: &str| Err(ConfigError::Combination { file: file.to_owned(), reason: reason.to_owned() });
-        let (participants, observers) =
-            (self.members.count(ServerRole::Participant), self.members.count(ServerRole::Observer));
+        let participants = self.members.count(ServerRole::Participant);
+        let observers = self.members.count(ServerRole::Observer);
         if participants == 0 && !self.standalone {
             return fail("standaloneEnabled=false needs a participant; add a line like server.1=HOST:2888:3888;2181");
         }

@@ -33,9 +33,15 @@ impl Config {
             (MatchBy::Admission, Some(names)) => sorted_list(&names),
             (_, value) => value.unwrap_or_else(|| "none".to_owned()),
         };
-        Key::all()
-            .filter_map(|key| Some((key.name(), text(key, key.must_match.filter(|by| is_wanted(*by))?))))
-            .collect()
+        let mut texts = BTreeMap::new();
+        for key in Key::all() {
+            if let Some(by) = key.must_match
+                && is_wanted(by)
+            {
+                texts.insert(key.name(), text(key, by));
+            }
+        }
+        texts
     }
 }
 
@@ -49,7 +55,8 @@ fn sorted_list(text: &str) -> String {
 
 fn fingerprint(mut items: Vec<String>) -> String {
     items.sort_unstable();
-    Sha256::digest(items.join("\n")).iter().take(4).fold(0, |all, byte| all << 8 | u32::from(*byte)).to_string()
+    let hash = Sha256::digest(items.join("\n"));
+    u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]).to_string()
 }
 
 /// The value as the only item of a fingerprint.
@@ -65,9 +72,11 @@ pub(super) fn session_secrets(text: &str) -> Vec<String> {
 pub(super) fn operators(text: &str) -> Vec<String> {
     let mut items: Vec<String> = Vec::new();
     for part in list(text) {
-        match items.last_mut().filter(|_| part.split_once('=').is_some_and(|(name, _)| !name.contains(':'))) {
-            Some(item) => item.extend([",", &part]),
-            None => items.push(part),
+        // `O=Acme` continues a subject, and `x509:CN=ann` begins one.
+        let continues_subject = part.split_once('=').is_some_and(|(name, _)| !name.contains(':'));
+        match items.last_mut() {
+            Some(item) if continues_subject => item.extend([",", &part]),
+            _ => items.push(part),
         }
     }
     items

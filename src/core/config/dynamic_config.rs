@@ -53,7 +53,10 @@ impl DynamicConfig {
 
     /// Applies one line. Returns `None` for other keys, and an error with the expected form for an invalid value.
     pub(super) fn set(&mut self, key: &str, value: &str) -> Option<Result<(), String>> {
-        let (kind, name) = key.split_once('.').filter(|_| Self::has_key(key))?;
+        if !Self::has_key(key) {
+            return None;
+        }
+        let (kind, name) = key.split_once('.')?;
         Some(match kind {
             "server" => self.set_server(name, value),
             "group" => self.set_group(name, value),

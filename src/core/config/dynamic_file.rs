@@ -75,7 +75,8 @@ mod tests {
 
     #[test]
     fn a_setting_takes_over_from_a_wildcard_that_is_replaced() {
-        let (wildcard, named) = (ServerSpec::parse(1, "0.0.0.0:1:2"), ServerSpec::parse(1, "a:1:2"));
+        let wildcard = ServerSpec::parse(1, "0.0.0.0:1:2");
+        let named = ServerSpec::parse(1, "a:1:2");
         let listens_on_all = |file, text, new: &Option<ServerSpec>| {
             let text = with_dynamic_file(file, text, "d", (wildcard.as_ref(), new.as_ref())).unwrap();
             Config::parse(file, &text, &[]).unwrap().quorum.listen_on_all

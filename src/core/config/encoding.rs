@@ -49,10 +49,8 @@ mod tests {
     fn all_encodings_give_the_same_text() {
         let text = "dataDir=/é\ntickTime=5\n";
         let units: Vec<_> = text.encode_utf16().collect();
-        let (little, big): (Vec<_>, Vec<_>) = (
-            units.iter().flat_map(|unit| unit.to_le_bytes()).collect(),
-            units.iter().flat_map(|unit| unit.to_be_bytes()).collect(),
-        );
+        let little: Vec<_> = units.iter().flat_map(|unit| unit.to_le_bytes()).collect();
+        let big: Vec<_> = units.iter().flat_map(|unit| unit.to_be_bytes()).collect();
         let latin_1: Vec<_> = text.chars().map(|c| u8::try_from(u32::from(c)).expect("in ISO-8859-1")).collect();
         let marked = |mark: &[u8], text: &[u8]| [mark, text].concat();
         for bytes in [

@@ -48,7 +48,8 @@ impl HostPort {
         let host = host.trim_matches(['[', ']']);
         let is_address = || host.split('%').next().is_some_and(|address| address.parse::<IpAddr>().is_ok());
         let is_name = host.chars().all(|c| c.is_alphanumeric() || "-._".contains(c));
-        (!host.is_empty() && port != 0 && (is_name || is_address())).then(|| Self::new(Some(host), port))
+        let is_valid = !host.is_empty() && port != 0 && (is_name || is_address());
+        is_valid.then(|| Self::new(Some(host), port))
     }
 
     /// The host in an address that is known to have a port.

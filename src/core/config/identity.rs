@@ -75,7 +75,8 @@ impl Config {
         if self.client_port.is_some_and(|port| port != client.port || !is_same_host) {
             return refuse(format!("clientPort differs from {client} in the server.{id} entry; remove clientPort"));
         }
-        (self.client_port, self.client_host) = (Some(client.port), line_host);
+        self.client_port = Some(client.port);
+        self.client_host = line_host;
         Ok(())
     }
 
@@ -93,7 +94,9 @@ impl Config {
                     is_port_from_entry: true,
                     ..self.tls.clone()
                 };
-                tls.check().map(|()| self.tls = tls)
+                tls.check()?;
+                self.tls = tls;
+                Ok(())
             }
         }
     }

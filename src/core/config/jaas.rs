@@ -94,12 +94,14 @@ impl<'a> JaasFile<'a> {
             return Ok(Some(AcceptedLogins::Kerberos(service)));
         }
         let mut users = UserPasswords::new();
-        for (module, (option, password)) in modules.iter().flat_map(|m| m.options.iter().map(move |o| (m, o))) {
-            match option.strip_prefix(USER) {
-                Some("") => return Err(self.fail(module, "expected the name of a user after user_")),
-                Some(user) => users.insert(user.to_owned(), password.clone()),
-                None => continue,
-            };
+        for module in modules {
+            for (option, password) in &module.options {
+                let Some(user) = option.strip_prefix(USER) else { continue };
+                if user.is_empty() {
+                    return Err(self.fail(module, "expected the name of a user after user_"));
+                }
+                users.insert(user.to_owned(), password.clone());
+            }
         }
         Ok(Some(AcceptedLogins::Passwords(users)))
     }
@@ -121,8 +123,8 @@ impl<'a> JaasFile<'a> {
                 Ok(Some(OwnLogin::Password(SaslCredentials { user, password })))
             }
             _ => {
-                Err(self
-                    .fail(&modules[0], &format!("expected username=\"…\" and password=\"…\" in the section {section}")))
+                let reason = format!("expected username=\"…\" and password=\"…\" in the section {section}");
+                Err(self.fail(&modules[0], &reason))
             }
         }
     }
@@ -135,9 +137,8 @@ impl<'a> JaasFile<'a> {
     ) -> Result<Option<T>, ConfigError> {
         let Some(module) = modules.iter().find(|module| module.class == KERBEROS_MODULE) else { return Ok(None) };
         let place = format!("{}:{}", self.name, module.line);
-        read(&ModuleOptions(&module.options, self.properties), place)
-            .map(Some)
-            .map_err(|reason| self.fail(module, &reason))
+        let options = ModuleOptions { options: &module.options, properties: self.properties };
+        read(&options, place).map(Some).map_err(|reason| self.fail(module, &reason))
     }
 
     /// Returns the modules of a section: at least one, and all known.
@@ -185,7 +186,8 @@ impl Tokens<'_> {
         if !FLAGS.iter().any(|known| known.eq_ignore_ascii_case(&flag)) {
             return Err(self.fail(&format!("expected required, requisite, sufficient or optional, found {flag}")));
         }
-        let (mut options, mut unexpanded) = (BTreeMap::new(), None);
+        let mut options = BTreeMap::new();
+        let mut unexpanded = None;
         while let Some(option) = self.word_unless(';', "an option or a semicolon")? {
             self.expect('=')?;
             let mut next = self.rest.clone();

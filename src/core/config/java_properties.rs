@@ -26,7 +26,8 @@ impl JavaProperties {
     /// # Errors
     /// The name of the first property that is not set.
     pub fn expand<'a>(&self, text: &'a str) -> Result<Secret, &'a str> {
-        let (mut parts, mut rest) = (Vec::new(), text);
+        let mut parts = Vec::new();
+        let mut rest = text;
         while let Some((before, after)) = rest.split_once("${") {
             if after.starts_with('{') {
                 let Some((_, later)) = after.split_once("}}") else { break };
@@ -34,7 +35,8 @@ impl JavaProperties {
                 rest = later;
             } else {
                 let Some((name, later)) = after.split_once('}') else { break };
-                parts.extend([before, if name == "/" { "/" } else { self.get(name).ok_or(name)? }]);
+                let value = if name == "/" { "/" } else { self.get(name).ok_or(name)? };
+                parts.extend([before, value]);
                 rest = later;
             }
         }

@@ -76,7 +76,10 @@ pub(super) fn exact_flag(value: &mut ValueText<'_>) -> ValueResult<bool> {
 }
 
 /// The options of a `Krb5LoginModule`, and the properties that it takes its defaults from.
-pub(super) struct ModuleOptions<'a>(pub(super) &'a BTreeMap<String, Secret>, pub(super) &'a JavaProperties);
+pub(super) struct ModuleOptions<'a> {
+    pub(super) options: &'a BTreeMap<String, Secret>,
+    pub(super) properties: &'a JavaProperties,
+}
 
 impl ModuleOptions<'_> {
     /// The service that the options describe. It only accepts connections, so it needs keys but no KDC.
@@ -111,10 +114,14 @@ impl ModuleOptions<'_> {
         if self.text("isInitiator").is_some_and(|value| !value.eq_ignore_ascii_case("true")) {
             return Err("with isInitiator=false this server cannot authenticate to other servers; remove it".to_owned());
         }
-        let named = self.text("ticketCache").map(|name| TicketCache::File(self.1.with_home(path_of_url(name)).into()));
-        let ticket_cache = self.is_set("useTicketCache").then(|| named.unwrap_or(TicketCache::Default));
+        let ticket_cache = match (self.is_set("useTicketCache"), self.text("ticketCache")) {
+            (true, Some(name)) => Some(TicketCache::File(self.properties.with_home(path_of_url(name)).into())),
+            (true, None) => Some(TicketCache::Default),
+            (false, _) => None,
+        };
         // Java asks ZooKeeper for a missing name, gets none, and takes that of the user.
-        let user = self.1.get("user.name").filter(|_| ticket_cache.is_none() && !self.is_set("doNotPrompt"));
+        let asks_for_name = ticket_cache.is_none() && !self.is_set("doNotPrompt");
+        let user = if asks_for_name { self.properties.get("user.name") } else { None };
         let principal = self.principal().or(user).map(str::to_owned);
         // Without a principal, the cache decides who the client is.
         let keytab = if principal.is_none() && ticket_cache.is_some() { None } else { self.keytab()? };
@@ -138,7 +145,7 @@ impl ModuleOptions<'_> {
 
     /// As in Java, the system property takes precedence over the option.
     fn principal(&self) -> Option<&str> {
-        self.1.get("sun.security.krb5.principal").or_else(|| self.text("principal"))
+        self.properties.get("sun.security.krb5.principal").or_else(|| self.text("principal"))
     }
 
     /// Rejects options that depend on a missing one, as Java does.
@@ -153,17 +160,17 @@ impl ModuleOptions<'_> {
     fn keytab(&self) -> Result<Option<PathBuf>, String> {
         let name = match (self.is_set("useKeyTab"), self.text("keyTab")) {
             (true, Some(name)) => path_of_keytab(name),
-            (true, None) if self.1.get("user.home").is_some() => "~/krb5.keytab",
+            (true, None) if self.properties.get("user.home").is_some() => "~/krb5.keytab",
             (true, None) => {
                 return Err("useKeyTab=true needs a keytab file; add keyTab=\"/path/to/the.keytab\"".to_owned());
             }
             (false, _) => return Ok(None),
         };
-        Ok(Some(self.1.with_home(name).into()))
+        Ok(Some(self.properties.with_home(name).into()))
     }
 
     fn text(&self, option: &str) -> Option<&str> {
-        self.0.get(option).map(|value| value.0.as_str())
+        self.options.get(option).map(|value| value.0.as_str())
     }
 
     fn is_set(&self, option: &str) -> bool {
@@ -220,7 +227,8 @@ mod tests {
     }
 
     fn service(text: &str) -> Result<(String, String), String> {
-        let found = ModuleOptions(&options(text), &properties()).service("jaas:1".to_owned())?;
+        let found =
+            ModuleOptions { options: &options(text), properties: &properties() }.service("jaas:1".to_owned())?;
         Ok((found.principal.unwrap_or_else(|| "any".to_owned()), found.keytab.display().to_string()))
     }
 
@@ -245,10 +253,12 @@ mod tests {
     #[test]
     fn a_client_needs_a_keytab_or_a_ticket_cache() {
         let client = |text: &str| {
-            let found = ModuleOptions(&options(text), &properties()).client("jaas:1".to_owned())?;
+            let found =
+                ModuleOptions { options: &options(text), properties: &properties() }.client("jaas:1".to_owned())?;
             Ok::<_, String>((found.principal, found.keytab, found.ticket_cache))
         };
-        let (name, keytab) = (Some("a/h@R".to_owned()), Some(PathBuf::from("/k")));
+        let name = Some("a/h@R".to_owned());
+        let keytab = Some(PathBuf::from("/k"));
         assert_eq!(client("useKeyTab=true keyTab=/k principal=a/h@R"), Ok((name.clone(), keytab.clone(), None)));
         assert_eq!(client("useTicketCache=true"), Ok((None, None, Some(TicketCache::Default))));
         let both = "useTicketCache=true ticketCache=FILE:/t renewTGT=true useKeyTab=true keyTab=/k principal=a/h@R";

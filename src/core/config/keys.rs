@@ -188,11 +188,18 @@ pub(super) fn fallback(setting: &Setting) -> Option<(Option<Setting>, String)> {
         SettingSource::CommandLine => key.property().is_some_and(|property| property == setting.key),
         SettingSource::Variable(_) | SettingSource::Ensemble | SettingSource::Default => false,
     };
-    let error = is_property.then(|| read(&mut Config::default(), setting, ValueContext::default()).err())??;
+    if !is_property {
+        return None;
+    }
+    let error = read(&mut Config::default(), setting, ValueContext::default()).err()?;
     // An empty value must not switch off a protection that is on by default.
     let is_flag = !protects && matches!(key.default, KeyDefault::Value("true" | "false"));
-    let instead = is_flag.then(|| Setting { value: "false".to_owned(), ..setting.clone() });
-    Some((instead, format!("{error}; {INVALID_VALUE} {}", if is_flag { "false" } else { "the default" })))
+    if is_flag {
+        let instead = Setting { value: "false".to_owned(), ..setting.clone() };
+        Some((Some(instead), format!("{error}; {INVALID_VALUE} false")))
+    } else {
+        Some((None, format!("{error}; {INVALID_VALUE} the default")))
+    }
 }
 
 /// Marks the warning of [`fallback`].
@@ -204,17 +211,16 @@ fn without_row(name: &str, typed: &str) -> (Option<NoteLevel>, String) {
         return (Some(NoteLevel::Warning), format!("{typed} has no effect; the right key is {}", key.name()));
     }
     if let Some((_, advice)) = READ_BY_NO_SERVER.iter().find(|(known, _)| *known == name) {
-        return (
-            (!advice.is_empty()).then_some(NoteLevel::Info),
-            format!("{typed} has no effect on any ZooKeeper server{advice}"),
-        );
+        let level = if advice.is_empty() { None } else { Some(NoteLevel::Info) };
+        return (level, format!("{typed} has no effect on any ZooKeeper server{advice}"));
     }
     if is_without_effect(name) {
         return (Some(NoteLevel::Info), format!("{typed} has no effect in zkd"));
     }
-    let similar = match name.to_ascii_lowercase().starts_with("server.") {
-        true => Some("server.N, where N is the number in that server's myid"),
-        false => most_similar(name, Key::names_of(|_| true)),
+    let similar = if name.to_ascii_lowercase().starts_with("server.") {
+        Some("server.N, where N is the number in that server's myid")
+    } else {
+        most_similar(name, Key::names_of(|_| true))
     };
     let hint = similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
     (Some(NoteLevel::Warning), format!("unknown key {typed}{hint}"))
@@ -234,7 +240,9 @@ pub(super) fn is_unknown(name: &str) -> bool {
 
 /// Copies the fields that a running server can change.
 pub(super) fn copy_reloadable(to: &mut Config, from: &Config) {
-    TABLE.iter().filter(|field| field.key.is_reloadable).for_each(|field| (field.copy)(to, from));
+    for field in TABLE.iter().filter(|field| field.key.is_reloadable) {
+        (field.copy)(to, from);
+    }
 }
 
 /// Whether zkd or Apache reads a key exactly as it is written. An unknown key may be the misspelt key of a password, so its

@@ -156,9 +156,11 @@ impl MemoryBudget {
     /// and never used: a fixed amount, and up to a third more than the data.
     #[must_use]
     pub fn new(config: &MemoryConfig, client_threads: Option<usize>, host: &HostResources) -> Self {
-        let (total, mapped_max) = (host.memory_bytes, host.limits.data);
-        let mappable = |eighths: u64| {
-            mapped_max.map_or(u64::MAX, |max| (max.saturating_sub(MAPPED_BASE_BYTES) / 8 * eighths).max(max / 5))
+        let total = host.memory_bytes;
+        let mapped_max = host.limits.data;
+        let mappable = |eighths: u64| match mapped_max {
+            Some(max) => (max.saturating_sub(MAPPED_BASE_BYTES) / 8 * eighths).max(max / 5),
+            None => u64::MAX,
         };
         let half = (total / 2).min(mappable(5));
         let threads = ThreadPlan::new(client_threads, host);
@@ -166,11 +168,11 @@ impl MemoryBudget {
         let share = |percent: u64, most: u64| usize::try_from((rest / 100 * percent).min(most)).unwrap_or(usize::MAX);
         let elastic = |percent: u64, divisor, most| ElasticShare { least: rest / 100 * percent, most, half, divisor };
         let unless_off = |share| if config.data == DataLimitSetting::Off { ElasticShare::UNLIMITED } else { share };
+        let threads_bytes_max = (half.saturating_sub(BASE_BYTES) / 2).max(total / 8);
         Self {
             total,
             threads,
-            threads_fit: client_threads.is_none()
-                || threads.bytes <= (half.saturating_sub(BASE_BYTES) / 2).max(total / 8),
+            threads_fit: client_threads.is_none() || threads.bytes <= threads_bytes_max,
             data: match config.data {
                 DataLimitSetting::Auto => DataLimit { usual: half, raised: (half + rest / 5 * 3).min(mappable(6)) },
                 DataLimitSetting::Bytes(bytes) => DataLimit::fixed(bytes),

@@ -352,7 +352,8 @@ impl Config {
     /// The longest field of a record in the log and between servers, bytes.
     #[must_use]
     pub fn record_bytes_max(&self) -> usize {
-        self.frame_bytes_max.saturating_add(self.frame_extra_bytes.unwrap_or(self.frame_bytes_max).max(1024))
+        let extra_bytes = self.frame_extra_bytes.unwrap_or(self.frame_bytes_max).max(1024);
+        self.frame_bytes_max.saturating_add(extra_bytes)
     }
 
     fn override_with(&mut self, overrides: &[(String, String)]) -> Result<(), ConfigError> {
@@ -372,8 +373,9 @@ impl Config {
                 continue;
             }
             let fallback = keys::fallback(setting);
-            self.notes
-                .extend(fallback.iter().map(|(_, text)| ConfigNote { level: NoteLevel::Warning, text: text.clone() }));
+            if let Some((_, warning)) = &fallback {
+                self.notes.push(ConfigNote { level: NoteLevel::Warning, text: warning.clone() });
+            }
             let setting = match &fallback {
                 None => setting,
                 Some((Some(instead), _)) => instead,

@@ -116,16 +116,17 @@ impl Rule {
         let mut condition = None;
         if let Some(after) = rest.strip_prefix('(') {
             let (pattern, after) = after.split_once(')').ok_or("there is no )")?;
+            // The pattern is checked alone first, so that an error shows it as it was written.
+            compile(pattern)?;
             // Not `^` and `$`: the pattern may contain `|`.
-            condition = Some(compile(pattern).and_then(|_| compile(&format!(r"\A(?:{pattern})\z")))?);
+            condition = Some(compile(&format!(r"\A(?:{pattern})\z"))?);
             rest = after;
         }
         let mut substitution = None;
         if let Some(after) = rest.strip_prefix("s/") {
-            let mut parts = after.splitn(3, '/');
-            let (Some(pattern), Some(replacement), Some(after)) = (parts.next(), parts.next(), parts.next()) else {
-                return Err("s/ is not followed by a pattern, /, a replacement and /".to_owned());
-            };
+            let incomplete = "s/ is not followed by a pattern, /, a replacement and /";
+            let (pattern, after) = after.split_once('/').ok_or(incomplete)?;
+            let (replacement, after) = after.split_once('/').ok_or(incomplete)?;
             let pattern = compile(pattern)?;
             let replacement = parse_replacement(replacement, &pattern)?;
             let is_repeated = after.starts_with('g');
@@ -156,7 +157,10 @@ impl PatternRule {
         if self.condition.as_ref().is_some_and(|condition| !condition.is_match(&text)) {
             return None;
         }
-        let user = self.substitution.as_ref().map_or_else(|| text.clone(), |substitution| substitution.apply(&text));
+        let user = match &self.substitution {
+            Some(substitution) => substitution.apply(&text),
+            None => text,
+        };
         Some(if self.is_lower_case { user.to_lowercase() } else { user })
     }
 }
@@ -165,7 +169,8 @@ impl Substitution {
     /// Replaces matches as Java does: unlike in Rust, an empty match may directly follow another match.
     fn apply(&self, text: &str) -> String {
         let mut result = String::new();
-        let (mut copied, mut from) = (0, 0);
+        let mut copied = 0;
+        let mut from = 0;
         while let Some(found) = self.pattern.captures_at(text, from)
             && let Some(whole) = found.get(0)
         {
@@ -233,15 +238,16 @@ fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<TemplatePart>, S
             }
             '$' => {
                 let digit = |letter: char| letter.to_digit(10).map(|digit| digit as usize);
-                let mut group = letters.next().and_then(digit).filter(|group| *group < pattern.captures_len());
+                let is_group = |number: usize| number < pattern.captures_len();
+                let mut group = letters.next().and_then(digit).filter(|first| is_group(*first)).ok_or(NO_GROUP)?;
                 // More digits belong to the number only if there is such a group.
-                while let (Some(tens), Some(ones)) = (group, letters.peek().copied().and_then(digit))
-                    && tens * 10 + ones < pattern.captures_len()
+                while let Some(next) = letters.peek().copied().and_then(digit)
+                    && is_group(group * 10 + next)
                 {
-                    group = Some(tens * 10 + ones);
+                    group = group * 10 + next;
                     letters.next();
                 }
-                parts.push(TemplatePart::Group(group.ok_or(NO_GROUP)?));
+                parts.push(TemplatePart::Group(group));
             }
             letter => parts.push(TemplatePart::Text(letter.to_string())),
         }
@@ -259,7 +265,8 @@ fn compile(pattern: &str) -> Result<Regex, String> {
 
 /// Whether a quantifier is followed by `+` or `*`, as in `a++`.
 fn repeats_repetition(pattern: &str) -> bool {
-    let (mut is_in_class, mut follows_quantifier) = (false, false);
+    let mut is_in_class = false;
+    let mut follows_quantifier = false;
     let mut letters = pattern.chars();
     while let Some(letter) = letters.next() {
         if follows_quantifier && matches!(letter, '+' | '*') {

@@ -25,7 +25,10 @@ pub fn jvm_property(option: &str) -> Option<(String, String)> {
 #[must_use]
 pub fn is_zookeeper_property(key: &str) -> bool {
     let is_bare = |known: &Key| known.property().is_some_and(|property| key.starts_with(&property));
-    key.strip_prefix("zookeeper.").map_or_else(|| Key::all().any(is_bare), |own| !own.is_empty())
+    match key.strip_prefix("zookeeper.") {
+        Some(name) => !name.is_empty(),
+        None => Key::all().any(is_bare),
+    }
 }
 
 #[cfg(test)]

@@ -60,7 +60,7 @@ pub(super) fn is_prometheus(value: &mut ValueText<'_>) -> ValueResult<bool> {
 /// Whether a key after `ssl.` also exists after `metricsProvider.ssl.`.
 pub(super) fn has_tls_key(name: &str) -> bool {
     let is_of_store = name.starts_with("keyStore.") || name.starts_with("trustStore.");
-    is_of_store && !name.ends_with("passwordPath") || ["enabledProtocols", "ciphersuites"].contains(&name)
+    (is_of_store && !name.ends_with("passwordPath")) || ["enabledProtocols", "ciphersuites"].contains(&name)
 }
 
 #[cfg(test)]
@@ -87,8 +87,8 @@ mod tests {
         assert!(why.contains("ssl.trustStore.location") && why.contains("need.client.auth=false"), "{why}");
 
         let auth = |text: &str| set(&format!("{key}{text}")).expect("valid").https().map(|tls| tls.client_auth);
-        let (trust, optional) =
-            ("metricsProvider.ssl.trustStore.location=/t.pem\n", "metricsProvider.ssl.need.client.auth=false\n");
+        let trust = "metricsProvider.ssl.trustStore.location=/t.pem\n";
+        let optional = "metricsProvider.ssl.need.client.auth=false\n";
         assert_eq!(auth(trust), Some(ClientAuth::Need));
         assert_eq!(auth(optional), Some(ClientAuth::None));
         assert_eq!(auth(&format!("{trust}{optional}")), Some(ClientAuth::Want));

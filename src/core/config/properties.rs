@@ -102,6 +102,7 @@ fn lines(text: &str) -> impl Iterator<Item = PropertyLine<'_>> {
     let mut next = 1;
     std::iter::from_fn(move || {
         let number = next;
+        // Counts the first physical line of a text, and returns its length with its line end.
         let mut take = |from: &str| {
             next += 1;
             let end = from.find(['\n', '\r']).map_or(from.len(), |end| end + 1);
@@ -112,7 +113,8 @@ fn lines(text: &str) -> impl Iterator<Item = PropertyLine<'_>> {
         }
         let mut end = take(rest);
         let start = trimmed(&rest[..end]);
-        let mut logical = (!start.is_empty() && !start.starts_with(['#', '!'])).then(|| start.to_owned());
+        let is_setting = !start.is_empty() && !start.starts_with(['#', '!']);
+        let mut logical = is_setting.then(|| start.to_owned());
         // The backslashes before the last physical line are paired, so they need not be counted again.
         let mut last = 0;
         while let Some(logical) = logical.as_mut().filter(|logical| continues(&logical[last..])) {
@@ -125,8 +127,8 @@ fn lines(text: &str) -> impl Iterator<Item = PropertyLine<'_>> {
             logical.push_str(trimmed(&rest[end..more]));
             end = more;
         }
-        let raw;
-        (raw, rest) = rest.split_at(end);
+        let (raw, after) = rest.split_at(end);
+        rest = after;
         Some(PropertyLine { number, raw, logical })
     })
 }
@@ -164,7 +166,8 @@ fn unescape(text: &str, has_subject: bool) -> Result<String, String> {
     let mut out = String::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
-        if c != '\\' || has_subject && !out.ends_with('\\') && subject::is_escape(chars.as_str()) {
+        let is_escape_of_subject = || has_subject && !out.ends_with('\\') && subject::is_escape(chars.as_str());
+        if c != '\\' || is_escape_of_subject() {
             out.push(c);
             continue;
         }
@@ -175,8 +178,10 @@ fn unescape(text: &str, has_subject: bool) -> Result<String, String> {
             Some('f') => out.push('\u{c}'),
             Some('u') => {
                 let digits: String = chars.by_ref().take(4).collect();
-                let code = u32::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 4);
-                let code = code.ok_or_else(|| format!("malformed \\u escape: \\u{digits}"))?;
+                let code = match u32::from_str_radix(&digits, 16) {
+                    Ok(code) if digits.len() == 4 => code,
+                    _ => return Err(format!("malformed \\u escape: \\u{digits}")),
+                };
                 out.push(char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER));
             }
             Some(other) => out.push(other),

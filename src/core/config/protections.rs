@@ -54,7 +54,14 @@ impl ProtectionKind {
     /// As in "does not enforce the shared rules".
     #[must_use]
     pub const fn name(self) -> &'static str {
-        ["rules", "revocations", "password", "operators", "quotas", "session secret"][self as usize]
+        match self {
+            Self::Rules => "rules",
+            Self::Revocations => "revocations",
+            Self::Password => "password",
+            Self::Operators => "operators",
+            Self::Quotas => "quotas",
+            Self::SessionSecret => "session secret",
+        }
     }
 
     /// Their names, with commas between them.
@@ -86,10 +93,14 @@ impl Protection {
         let kind = ProtectionKind::of(key)?;
         let opaque = |refuses_somebody| Self::Opaque { kind, refuses_somebody };
         Some(match kind {
-            ProtectionKind::Rules => AppRule::parse(value).map_or_else(|_| opaque(true), Self::Rule),
-            ProtectionKind::Revocations => {
-                RevokedIdentity::from_text(value).map_or_else(|| opaque(true), Self::Revocation)
-            }
+            ProtectionKind::Rules => match AppRule::parse(value) {
+                Ok(rule) => Self::Rule(rule),
+                Err(_) => opaque(true),
+            },
+            ProtectionKind::Revocations => match RevokedIdentity::from_text(value) {
+                Some(revoked) => Self::Revocation(revoked),
+                None => opaque(true),
+            },
             ProtectionKind::Quotas => opaque(value.eq_ignore_ascii_case("true")),
             ProtectionKind::SessionSecret => opaque(value.split(',').all(|secret| secret.trim() != "none")),
             ProtectionKind::Password | ProtectionKind::Operators => opaque(true),
@@ -145,7 +156,7 @@ impl SharedSettings {
     pub fn adopting(&self, kept: &Self, keys: &[String]) -> Result<Self, String> {
         let keys: Vec<_> = keys.iter().map(|key| Self::key(key)).collect();
         let own = self.only_protections();
-        if let Some(unknown) = keys.iter().find(|key| own.get(key).or_else(|| kept.get(key)).is_none()) {
+        if let Some(unknown) = keys.iter().find(|key| own.get(key).is_none() && kept.get(key).is_none()) {
             return Err(format!("neither this member nor the ensemble has a protection {unknown:?}"));
         }
         let others = self.with_refusals_of(kept).filter(|key, _| !keys.contains(&key));
@@ -171,15 +182,31 @@ impl SharedSettings {
     /// Takes from `untrusted` only what refuses more: revocations, stricter modes, and new rules that overlap no other.
     #[must_use]
     pub fn with_refusals_of(&self, untrusted: &Self) -> Self {
+        // A shared setting is stored as text, and what it means is derived from that text. A rule with another mode has no text
+        // yet, so the rules are written as lines and read like stored settings.
+        let mut lines = String::new();
+        for (name, rule) in self.stricter_rules_in(untrusted) {
+            lines += &format!("appRule.{name}={rule}\n");
+        }
+        let stricter = Self::parse(lines.as_bytes());
+        self.with_revocations_of(untrusted).overlaid(stricter)
+    }
+
+    /// The rules that may be taken from `untrusted`, with the names of their applications.
+    fn stricter_rules_in<'a>(&self, untrusted: &'a Self) -> Vec<(&'a str, AppRule)> {
         let known: BTreeMap<_, _> = self.rules().collect();
-        let stricter = untrusted.rules().filter_map(|(name, rule)| {
-            let rule = match known.get(name) {
-                Some(&old) => (rule.mode > old.mode).then(|| AppRule { mode: rule.mode, ..old.clone() }),
-                None => Some(rule.clone()).filter(|rule| !known.values().any(|old| rule.intrudes_on(old))),
-            };
-            Some(format!("appRule.{name}={}\n", rule?))
-        });
-        self.with_revocations_of(untrusted).overlaid(Self::parse(stricter.collect::<String>().as_bytes()))
+        let mut stricter = Vec::new();
+        for (name, rule) in untrusted.rules() {
+            if let Some(&old) = known.get(name) {
+                // Only the mode is taken: other paths or another identity could admit somebody.
+                if rule.mode > old.mode {
+                    stricter.push((name, AppRule { mode: rule.mode, ..old.clone() }));
+                }
+            } else if !known.values().any(|old| rule.intrudes_on(old)) {
+                stricter.push((name, rule.clone()));
+            }
+        }
+        stricter
     }
 
     /// Whether a key that makes somebody an operator has another value in `other`, or none.

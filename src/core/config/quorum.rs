@@ -17,7 +17,8 @@ pub(super) fn master_port(value: &mut ValueText<'_>) -> ValueResult<Option<u16>>
 
 /// As in Apache, a negative number means 3, and 0 means without limit.
 pub(super) fn bind_tries(value: &mut ValueText<'_>) -> ValueResult<Option<u32>> {
-    Ok(Some(unless_negative(value)?.unwrap_or(3)).filter(|tries| *tries > 0))
+    let tries: u32 = unless_negative(value)?.unwrap_or(3);
+    Ok(if tries == 0 { None } else { Some(tries) })
 }
 
 /// As in Apache, a factor above 1 means 0.33, and a negative one switches the feature off.

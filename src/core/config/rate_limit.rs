@@ -60,7 +60,8 @@ impl RateLimitRule {
                 (_, _) => return None,
             }
         }
-        rule.requests.or(rule.writes).or(rule.write_bytes).map(|_| rule)
+        let has_rate = rule.requests.is_some() || rule.writes.is_some() || rule.write_bytes.is_some();
+        has_rate.then_some(rule)
     }
 }
 

@@ -125,12 +125,15 @@ pub fn has_secret(key: &str, value: &str) -> bool {
 
 /// Whether a value that has not been parsed must be hidden: its key is secret, or it names a digest user with a hash or a password.
 pub(super) fn may_have_secret(key: &str, value: &str) -> bool {
-    keys::is_secret(key)
-        || value
-            .to_ascii_lowercase()
-            .split("digest:")
-            .skip(1)
-            .any(|id| id.split(',').next().unwrap_or(id).contains(':'))
+    if keys::is_secret(key) {
+        return true;
+    }
+    let value = value.to_ascii_lowercase();
+    let mut after_schemes = value.split("digest:").skip(1);
+    after_schemes.any(|rest| {
+        let id = rest.split(',').next().unwrap_or(rest);
+        id.contains(':')
+    })
 }
 
 #[cfg(test)]

@@ -129,9 +129,9 @@ impl Key {
     #[must_use]
     pub fn family(&self) -> Option<&str> {
         let name = self.names.last()?;
-        name.rsplit_once('.')
-            .filter(|(_, end)| ["N", "G", "NAME"].contains(end))
-            .map(|(start, _)| &name[..=start.len()])
+        let (start, end) = name.rsplit_once('.')?;
+        let start_with_dot = &name[..=start.len()];
+        ["N", "G", "NAME"].contains(&end).then_some(start_with_dot)
     }
 }
 
@@ -178,7 +178,8 @@ impl<S: 'static> GroupRows<S> {
     ) -> T {
         for KeyField { mut key, set, copy } in row.keys {
             if key.topic.is_empty() {
-                (key.topic, key.description) = (self.topic, description.trim());
+                key.topic = self.topic;
+                key.description = description.trim();
             }
             let set: SetField<S> = Box::new(move |section, value| set(field_mut(section), value));
             self.keys.push(KeyField { key, set, copy: Box::new(move |to, from| copy(field_mut(to), field(from))) });
@@ -232,7 +233,11 @@ pub(super) fn section<T: SettingGroup>() -> Row<T> {
 pub(super) fn prefixed<T: SettingGroup>(prefix: &str, has: fn(&str) -> bool) -> Row<T> {
     let mut row = T::declare();
     row.keys.retain(|field| has(field.key.name()));
-    row.change(|key| key.names.iter_mut().for_each(|name| name.insert_str(0, prefix)))
+    row.change(|key| {
+        for name in &mut key.names {
+            name.insert_str(0, prefix);
+        }
+    })
 }
 
 impl<T: Clone + 'static> Row<T> {
@@ -261,7 +266,9 @@ impl<T: Clone + 'static> Row<T> {
 /// These set the fields of [`Key`], for all keys of the row.
 impl<T> Row<T> {
     fn change(mut self, change: impl Fn(&mut Key)) -> Self {
-        self.keys.iter_mut().for_each(|field| change(&mut field.key));
+        for field in &mut self.keys {
+            change(&mut field.key);
+        }
         self
     }
 

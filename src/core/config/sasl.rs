@@ -107,7 +107,11 @@ impl Config {
     /// # Errors
     /// The first error in the file.
     pub fn merge_jaas(&mut self, file: &str, text: &str) -> Result<(), ConfigError> {
-        self.merge_jaas_sections(file, text, &JavaProperties::default()).into_iter().next().map_or(Ok(()), Err)
+        let errors = self.merge_jaas_sections(file, text, &JavaProperties::default());
+        match errors.into_iter().next() {
+            Some(first) => Err(first),
+            None => Ok(()),
+        }
     }
 
     /// Takes users, passwords and keytabs from `text`, the content of the JAAS file `file`. If the configuration names such a file, the
@@ -120,10 +124,16 @@ impl Config {
             Err(error) => return vec![error],
         };
         let mut errors = Vec::new();
-        self.sasl.logins = jaas.accepted_logins(&self.sasl.section).map_err(|error| errors.push(error)).ok().flatten();
+        self.sasl.logins = match jaas.accepted_logins(&self.sasl.section) {
+            Ok(logins) => logins,
+            Err(error) => {
+                errors.push(error);
+                None
+            }
+        };
         let is_missing = self.sasl.logins.is_none() && errors.is_empty();
-        let sasl = &mut self.sasl;
-        if let (Some(AcceptedLogins::Passwords(users)), Some(password)) = (&mut sasl.logins, &sasl.super_password)
+        if let Some(password) = &self.sasl.super_password
+            && let Some(AcceptedLogins::Passwords(users)) = &mut self.sasl.logins
             && let Some(known) = users.get_mut(SUPER)
         {
             *known = password.clone();
@@ -162,7 +172,7 @@ impl Config {
         self.sasl.quorum.check()?;
         self.kerberos.check()?;
         let schemes = self.enforced_schemes();
-        if schemes.iter().any(String::is_empty) || self.enforce_auth && schemes.is_empty() {
+        if schemes.iter().any(String::is_empty) || (self.enforce_auth && schemes.is_empty()) {
             return Err(
                 "enforce.auth.enabled=true needs enforce.auth.schemes; add a line like enforce.auth.schemes=digest"
                     .to_owned(),
@@ -210,25 +220,25 @@ impl Config {
         match scheme {
             "ip" => true,
             "digest" => self.digest_auth,
-            _ => self.provided_schemes.contains(scheme) || scheme == "x509" && self.tls.serves_clients(),
+            _ => self.provided_schemes.contains(scheme) || (scheme == "x509" && self.tls.serves_clients()),
         }
     }
 }
 
 impl QuorumSaslConfig {
     fn check(&self) -> Result<(), String> {
-        let (enable, learner, server) =
-            ("quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl", "quorum.auth.serverRequireSasl");
-        // A server that requires passwords but sends none would be refused by servers with the same settings.
-        let needs = [
-            (self.server_required, server, self.enabled, enable),
-            (self.learner_required, learner, self.enabled, enable),
-            (self.server_required, server, self.learner_required, learner),
-        ];
-        match needs.iter().find(|(wants, _, has, _)| *wants && !has) {
-            Some((_, wanted, _, missing)) => Err(format!("{wanted}=true needs {missing}=true")),
-            None => Ok(()),
+        let needs = |wanted: &str, missing: &str| Err(format!("{wanted}=true needs {missing}=true"));
+        if self.server_required && !self.enabled {
+            return needs("quorum.auth.serverRequireSasl", "quorum.auth.enableSasl");
         }
+        if self.learner_required && !self.enabled {
+            return needs("quorum.auth.learnerRequireSasl", "quorum.auth.enableSasl");
+        }
+        // A server that requires passwords but sends none would be refused by servers with the same settings.
+        if self.server_required && !self.learner_required {
+            return needs("quorum.auth.serverRequireSasl", "quorum.auth.learnerRequireSasl");
+        }
+        Ok(())
     }
 }
 

@@ -72,11 +72,13 @@ impl ServerSpec {
         if roles.iter().any(|other| *other != role) {
             return None;
         }
-        let mut client = || match parts.next().map(str::trim) {
+        // The outer `None` is an invalid address, the inner one a part that is left out.
+        let mut next_client = || match parts.next().map(str::trim) {
             None | Some("") => Some(None),
             Some(text) => parse_client(text).map(Some),
         };
-        let (client, secure_client) = (client()?, client()?);
+        let client = next_client()?;
+        let secure_client = next_client()?;
         parts.next().is_none().then_some(Self { id, addresses, role, client, secure_client })
     }
 }

@@ -10,7 +10,8 @@ use super::{CheckedValue, Config, Key, Secret, Setting, SettingSource, SharingCo
 
 /// Parses `sharedSettings.ignore`.
 pub(super) fn ignored_keys(value: &mut ValueText<'_>) -> ValueResult<Vec<String>> {
-    let (patterns, shared) = (names(value, str::to_owned), Key::names_of(|key| key.is_shared));
+    let patterns = names(value, str::to_owned);
+    let shared = Key::names_of(|key| key.is_shared);
     for pattern in patterns.iter().map(|pattern| SharedSettings::key(pattern)) {
         if !SharedSettings::can_have(pattern) && !shared.iter().any(|name| keys::matches(pattern, name)) {
             let hint = most_similar(pattern, shared.iter().copied().chain(["superDigest"]))
@@ -131,10 +132,10 @@ impl SharedSettings {
     pub fn check(key: &str, value: &str, context: ValueContext) -> Result<CheckedValue, String> {
         check_key(key)?;
         let checked = CheckedValue::new(key, value, context)?;
-        match checked.text.contains(char::is_control) {
-            true => Err(format!("the value of {key} has a control character")),
-            false => Ok(checked),
+        if checked.text.contains(char::is_control) {
+            return Err(format!("the value of {key} has a control character"));
         }
+        Ok(checked)
     }
 
     /// Adds or replaces a setting.
@@ -185,12 +186,16 @@ impl Config {
     #[must_use]
     pub fn with_shared(&self, shared: &SharedSettings) -> (Self, Vec<String>) {
         let mut config = self.clone();
-        let accepted = shared.iter().filter(|(key, _)| self.sharing.accepts(key));
-        let apply = |(key, value)| {
-            check_key(key)?;
-            config.apply(vec![Setting::new(SettingSource::Ensemble, key, value)]).map_err(|error| error.to_string())
-        };
-        let skipped = accepted.map(apply).filter_map(Result::err).collect();
+        let mut skipped = Vec::new();
+        for (key, value) in shared.iter().filter(|(key, _)| self.sharing.accepts(key)) {
+            if let Err(reason) = check_key(key) {
+                skipped.push(reason);
+                continue;
+            }
+            if let Err(error) = config.apply(vec![Setting::new(SettingSource::Ensemble, key, value)]) {
+                skipped.push(error.to_string());
+            }
+        }
         (config, skipped)
     }
 

@@ -37,16 +37,21 @@ const ATTRIBUTES: [(&str, &[&str], Option<Tag>); 12] = [
 pub fn java_attribute(oid: &str, text: Option<&[u8]>, encoded: impl FnOnce() -> Option<Vec<u8>>) -> Option<String> {
     let keyword =
         ATTRIBUTES.iter().find(|(known, _, tag)| *known == oid && tag.is_none()).map(|(_, names, _)| names[0]);
-    Some(match keyword.zip(text) {
-        Some((keyword, text)) => format!("{keyword}={}", escape(text)),
-        None => format!("{}=#{}", keyword.unwrap_or(oid), hex::encode(encoded()?)),
-    })
+    if let Some(keyword) = keyword
+        && let Some(text) = text
+    {
+        return Some(format!("{keyword}={}", escape(text)));
+    }
+    Some(format!("{}=#{}", keyword.unwrap_or(oid), hex::encode(encoded()?)))
 }
 
 /// As in Java, every kind of string is read as UTF-8, whatever its encoding is.
 fn escape(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
-    let inner = text.len() - text.trim_start_matches([' ', '\r']).len()..text.trim_end_matches([' ', '\r']).len();
+    // Spaces and carriage returns are escaped only at the beginning and at the end.
+    let inner_start = text.len() - text.trim_start_matches([' ', '\r']).len();
+    let inner_end = text.trim_end_matches([' ', '\r']).len();
+    let inner = inner_start..inner_end;
     let letters = text.char_indices().map(|(at, letter)| match letter {
         '\0' => "\\00".to_owned(),
         _ if ",=+<>#;\"\\".contains(letter) || !inner.contains(&at) => format!("\\{letter}"),
@@ -72,27 +77,31 @@ impl TypedSubject {
             .into_iter()
             .find_map(|label| Some((label, without_prefix(text, label)?)));
         let (label, text) = labelled.unwrap_or(("", text));
-        let (text, is_from_openssl) = (text.trim_start(), ["subject=", "Subject:"].contains(&label));
+        let text = text.trim_start();
+        let is_from_openssl = ["subject=", "Subject:"].contains(&label);
         let has_slashes = text.starts_with('/');
         let mut rest = text.strip_prefix('/').unwrap_or(text);
         // A part has several attributes if `+` joins them.
-        let (mut parts, mut separator, mut has_spaces) = (Vec::<Vec<String>>::new(), None, false);
+        let mut parts: Vec<Vec<String>> = Vec::new();
+        let mut separator: Option<char> = None;
+        let mut has_spaces = false;
         loop {
             let (name, after) = attribute_name(rest).ok_or("it does not begin with an attribute such as CN=")?;
             let (attribute, after) = read_attribute(name, after.trim_start(), has_slashes, is_from_openssl)?;
-            match parts.last_mut().filter(|_| separator == Some('+')) {
-                Some(part) => part.push(attribute),
-                None => parts.push(vec![attribute]),
+            match parts.last_mut() {
+                Some(part) if separator == Some('+') => part.push(attribute),
+                _ => parts.push(vec![attribute]),
             }
             let mut letters = after.chars();
-            (separator, rest) = (letters.next(), letters.as_str());
+            separator = letters.next();
+            rest = letters.as_str();
             has_spaces |= rest.starts_with(' ');
             if separator.is_none() {
                 break;
             }
         }
         let is_spaced_out = text.split('=').next().is_some_and(|name| name.ends_with(' '));
-        let is_reversed = has_slashes || label != "Owner:" && is_spaced_out || is_from_openssl && has_spaces;
+        let is_reversed = has_slashes || (label != "Owner:" && is_spaced_out) || (is_from_openssl && has_spaces);
         let assumed_order = match label {
             _ if parts.len() == 1 || has_slashes => None,
             // Most certificates have their common name last.
@@ -103,7 +112,9 @@ impl TypedSubject {
         if is_reversed {
             parts.reverse();
         } else if is_from_openssl {
-            parts.iter_mut().for_each(|part| part.reverse());
+            for part in &mut parts {
+                part.reverse();
+            }
         }
         let runs = parts.chunk_by(|one, next| one[0].starts_with("CN=") == next[0].starts_with("CN="));
         let repeats_common_name = runs.filter(|run| run[0][0].starts_with("CN=")).count() > 1;
@@ -136,7 +147,11 @@ pub(super) fn has_subject(key: &str, value: &str) -> bool {
 fn attribute_name(text: &str) -> Option<(&str, &str)> {
     let text = text.trim_start();
     let (name, rest) = text.split_at(text.find(|c: char| !c.is_ascii_alphanumeric() && c != '.')?);
-    rest.trim_start().strip_prefix('=').filter(|_| !name.is_empty()).map(|rest| (name, rest))
+    if name.is_empty() {
+        return None;
+    }
+    let value = rest.trim_start().strip_prefix('=')?;
+    Some((name, value))
 }
 
 fn known_attribute(name: &str) -> Option<(&'static str, Option<Tag>)> {
@@ -155,9 +170,12 @@ fn read_attribute<'t>(
     let name = without_prefix(name, "OID.").unwrap_or(name);
     let known = known_attribute(name);
     let separators = if has_slashes { "/+" } else { ",;+" };
-    let quoted = text.strip_prefix('"').filter(|_| !has_slashes);
-    // `kept` is the length of `bytes` without the spaces before a separator.
-    let (mut rest, mut is_quoted, mut bytes, mut kept) = (quoted.unwrap_or(text), quoted.is_some(), Vec::new(), 0);
+    let quoted = if has_slashes { None } else { text.strip_prefix('"') };
+    let mut rest = quoted.unwrap_or(text);
+    let mut is_quoted = quoted.is_some();
+    let mut bytes: Vec<u8> = Vec::new();
+    // The length of `bytes` without the spaces before a separator.
+    let mut kept = 0;
     while let Some(letter) = rest.chars().next() {
         let after = &rest[letter.len_utf8()..];
         if letter == '\\' {
@@ -165,49 +183,70 @@ fn read_attribute<'t>(
             kept = bytes.len();
             continue;
         } else if is_quoted && letter == '"' {
-            (is_quoted, rest) = (false, after);
+            is_quoted = false;
+            rest = after;
             continue;
         } else if !is_quoted && separators.contains(letter) && attribute_name(after).is_some() {
             break;
         } else if !is_quoted && !is_printed {
-            if separators.contains(letter) && after.trim().is_empty() || ",;".contains(letter) && !has_slashes {
+            let ends_with_separator = separators.contains(letter) && after.trim().is_empty();
+            let needs_quotes = ",;".contains(letter) && !has_slashes;
+            if ends_with_separator || needs_quotes {
                 return Err(format!("no attribute follows `{letter}`; put a value that contains it in double quotes"));
             }
             let follows_word = " /".contains(letter) && !after.starts_with(' ');
-            if let Some((next, _)) =
-                attribute_name(if follows_word { after } else { "" }).filter(|it| known_attribute(it.0).is_some())
+            if follows_word
+                && let Some((next, _)) = attribute_name(after)
+                && known_attribute(next).is_some()
             {
                 return Err(format!("a comma is missing before {next}="));
             }
         }
         bytes.extend(rest[..letter.len_utf8()].bytes());
-        kept = if is_quoted || letter != ' ' { bytes.len() } else { kept };
+        if is_quoted || letter != ' ' {
+            kept = bytes.len();
+        }
         rest = after;
     }
     bytes.truncate(kept);
-    let encoded = text.starts_with('#').then(|| hex::decode(&bytes[1..]).ok()).flatten();
+    if is_quoted {
+        return Err("a closing quote is missing".to_owned());
+    }
+    let encoded = if text.starts_with('#') { hex::decode(&bytes[1..]).ok() } else { None };
     let is_oid = name.contains('.') && !name.contains(char::is_alphabetic);
     let attribute = match (known, encoded) {
-        _ if is_quoted => return Err("a closing quote is missing".to_owned()),
         (known, Some(encoded)) if known.is_some() || is_oid => {
             java_attribute(known.map_or(name, |it| it.0), None, || Some(encoded))
         }
         (Some((oid, tag)), _) => java_attribute(oid, Some(&bytes), || AnyRef::new(tag?, &bytes).ok()?.to_der().ok()),
         (None, _) => None,
     };
-    Ok((attribute.ok_or_else(|| format!("its ID depends on how the certificate encodes the attribute {name}"))?, rest))
+    match attribute {
+        Some(attribute) => Ok((attribute, rest)),
+        None => Err(format!("its ID depends on how the certificate encodes the attribute {name}")),
+    }
 }
 
 /// Adds the byte or letter that the text after a backslash stands for, and returns the rest.
 fn unescape<'t>(text: &'t str, has_slashes: bool, bytes: &mut Vec<u8>) -> &'t str {
     let digits = if has_slashes { text.strip_prefix('x') } else { Some(text) };
-    let byte = digits
-        .and_then(|digits| digits.split_at_checked(2))
-        .and_then(|(two, rest)| Some((hex::decode(two).ok()?, rest)));
-    let (literal, rest) = byte.unwrap_or_else(|| match text.chars().next() {
-        Some(letter) if !letter.is_alphanumeric() => (letter.to_string().into_bytes(), &text[letter.len_utf8()..]),
-        _ => (vec![b'\\'], text),
-    });
-    bytes.extend(literal);
-    rest
+    if let Some(digits) = digits
+        && let Some((two, rest)) = digits.split_at_checked(2)
+        && let Ok(byte) = hex::decode(two)
+    {
+        bytes.extend(byte);
+        return rest;
+    }
+    match text.chars().next() {
+        Some(letter) if !letter.is_alphanumeric() => {
+            let (literal, rest) = text.split_at(letter.len_utf8());
+            bytes.extend(literal.bytes());
+            rest
+        }
+        // The backslash begins no escape, and stands for itself.
+        _ => {
+            bytes.push(b'\\');
+            text
+        }
+    }
 }

@@ -76,7 +76,8 @@ impl ThreadPlan {
         // Under `RLIMIT_AS` the allocator's arenas have reserved the address space.
         let maps_large_blocks =
             limits.address_space.is_none() && (host.has_little_memory() || has_many || limits.forbid_arenas());
-        let each = match (maps_large_blocks, limits != MappingLimits::default()) {
+        let has_limits = limits != MappingLimits::default();
+        let each = match (maps_large_blocks, has_limits) {
             (false, false) => POOLED_THREAD_BYTES,
             (true, false) => MAPPING_THREAD_BYTES,
             (false, true) => POOLED_THREAD_MAPPED_BYTES,

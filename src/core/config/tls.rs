@@ -322,8 +322,12 @@ pub(super) fn versions(value: &mut ValueText<'_>) -> ValueResult<Vec<TlsVersion>
 
 /// Parses `protocol`. In Java, it names one version.
 pub(super) fn protocol(value: &mut ValueText<'_>) -> ValueResult<TlsVersion> {
-    let highest = versions(value)?.into_iter().max().filter(|_| !value.normal.0.contains(','));
-    highest.map_or_else(|| expected("TLSv1.3 or TLSv1.2; a list belongs into enabledProtocols"), Ok)
+    let highest = versions(value)?.into_iter().max();
+    let is_list = value.normal.0.contains(',');
+    match highest {
+        Some(version) if !is_list => Ok(version),
+        _ => expected("TLSv1.3 or TLSv1.2; a list belongs into enabledProtocols"),
+    }
 }
 
 /// Parses cipher suites by their Java names. Unsupported suites are left out.
@@ -427,7 +431,8 @@ mod tests {
 
     #[test]
     fn cipher_suites_and_versions_have_their_java_names() {
-        let (gcm, cbc) = ("TLS_AES_128_GCM_SHA256", "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256");
+        let gcm = "TLS_AES_128_GCM_SHA256";
+        let cbc = "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256";
         let config = parse(&format!("ssl.ciphersuites={gcm},{cbc}\nssl.enabledProtocols=TLSv1.2, TLSv1.1")).unwrap();
         assert_eq!(config.tls.client.cipher_suites, Some(vec![gcm.to_owned()]));
         assert_eq!(config.tls.client.enabled_protocols, Some(vec![TlsVersion::V1_2]));

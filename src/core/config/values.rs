@@ -100,14 +100,16 @@ pub(super) const I32_MAX: i64 = i32::MAX as i64;
 
 /// Parses a whole number. Like Java, it accepts hexadecimal numbers such as `0x9fffff`, which are common for `jute.maxbuffer`.
 pub(super) fn number<T: TryFrom<i64>>(value: &mut ValueText<'_>, range: RangeInclusive<i64>) -> ValueResult<T> {
-    let number = match ["0x", "0X", "#"].into_iter().find_map(|start| value.text.strip_prefix(start)) {
+    let parsed: Option<i64> = match ["0x", "0X", "#"].into_iter().find_map(|start| value.text.strip_prefix(start)) {
         // Java refuses a sign after the prefix.
-        Some(digits) => u32::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+')).map(i64::from),
+        Some(digits) if digits.starts_with('+') => None,
+        Some(digits) => u32::from_str_radix(digits, 16).ok().map(i64::from),
         None => value.text.parse().ok(),
     };
-    let number = number.filter(|number| range.contains(number)).inspect(|number| value.means(number));
     let form = || Expected(format!("a whole number from {} to {}", range.start(), range.end()));
-    number.and_then(|number| T::try_from(number).ok()).ok_or_else(form)
+    let Some(number) = parsed.filter(|number| range.contains(number)) else { return Err(form()) };
+    value.means(number);
+    T::try_from(number).map_err(|_| form())
 }
 
 pub(super) fn integer<T: TryFrom<i64>>(value: &mut ValueText<'_>) -> ValueResult<T> {
@@ -128,11 +130,13 @@ pub(super) fn port(value: &mut ValueText<'_>) -> ValueResult<u16> {
 
 /// 0 and negative numbers are `None`.
 pub(super) fn limit<T: TryFrom<i64>>(value: &mut ValueText<'_>) -> ValueResult<Option<T>> {
-    integer(value).map(|number| T::try_from(number).ok().filter(|_| number > 0))
+    let number: i64 = integer(value)?;
+    Ok(if number > 0 { T::try_from(number).ok() } else { None })
 }
 
 pub(super) fn unless_negative<T: TryFrom<i64>>(value: &mut ValueText<'_>) -> ValueResult<Option<T>> {
-    integer(value).map(|number| T::try_from(number).ok().filter(|_| number >= 0))
+    let number: i64 = integer(value)?;
+    Ok(if number >= 0 { T::try_from(number).ok() } else { None })
 }
 
 /// As in Apache, a smaller number means `least`.
@@ -158,12 +162,10 @@ pub(super) fn kibibytes(value: &mut ValueText<'_>) -> ValueResult<u64> {
 }
 
 pub(super) fn fraction(value: &mut ValueText<'_>) -> ValueResult<f64> {
-    value
-        .text
-        .parse()
-        .ok()
-        .filter(|fraction| (0.0..=1.0).contains(fraction))
-        .map_or_else(|| expected("a number from 0 to 1"), Ok)
+    match value.text.parse::<f64>() {
+        Ok(fraction) if (0.0..=1.0).contains(&fraction) => Ok(fraction),
+        _ => expected("a number from 0 to 1"),
+    }
 }
 
 const SIZE_UNITS: [(&str, u32); 4] = [("T", 40), ("G", 30), ("M", 20), ("K", 10)];
@@ -184,7 +186,8 @@ pub fn parse_size(text: &str) -> Option<u64> {
         Ok(whole) => whole.checked_mul(1 << shift)?,
         Err(_) => {
             let bytes = number.trim().parse::<f64>().ok()? * (1u64 << shift) as f64;
-            (shift > 0 && bytes >= 1.0).then_some(bytes as u64)?
+            // A fraction needs a unit.
+            if shift > 0 && bytes >= 1.0 { bytes as u64 } else { return None }
         }
     };
     (bytes <= i64::MAX.unsigned_abs()).then_some(bytes)
@@ -194,8 +197,9 @@ pub fn parse_size(text: &str) -> Option<u64> {
 #[must_use]
 pub fn rounded_size(bytes: u64) -> String {
     let (unit, shift) = SIZE_UNITS.into_iter().find(|(_, shift)| bytes >> shift > 0).unwrap_or((" B", 0));
-    format!("{:.2}", bytes as f64 / (1u64 << shift) as f64).trim_end_matches('0').trim_end_matches('.').to_owned()
-        + unit
+    let number = format!("{:.2}", bytes as f64 / (1u64 << shift) as f64);
+    let shortened = number.trim_end_matches('0').trim_end_matches('.');
+    format!("{shortened}{unit}")
 }
 
 /// A size as a person would have typed it: the shortest text that [`parse_size`] reads as exactly this size.
@@ -208,7 +212,11 @@ pub fn exact_size(bytes: u64) -> String {
 
 /// The normal form of a size is the one that was typed.
 fn size<T: TryFrom<i64>>(value: &mut ValueText<'_>, range: RangeInclusive<i64>) -> ValueResult<T> {
-    let bytes = parse_size(value.text).map_or_else(|| number(value, range.clone()).ok(), |bytes| bytes.try_into().ok());
+    let bytes: Option<i64> = match parse_size(value.text) {
+        Some(bytes) => bytes.try_into().ok(),
+        // A negative or hexadecimal number.
+        None => number(value, range.clone()).ok(),
+    };
     let most = if *range.end() == I32_MAX { ", but less than 2G" } else { "" };
     let bytes = bytes.filter(|bytes| range.contains(bytes)).and_then(|bytes| T::try_from(bytes).ok());
     bytes.ok_or_else(|| Expected(format!("{SIZES}{most}")))
@@ -286,7 +294,7 @@ pub(super) fn exactly(value: &mut ValueText<'_>, word: &str) -> ValueResult<bool
             format!("{}={} has no effect: the only value with an effect is {word}", value.setting.key, value.text);
         value.remarks.push(Remark::Ineffective(text));
     }
-    let is_yes = (value.text == word) == (word == "yes");
+    let is_yes = if word == "yes" { value.text == word } else { value.text != word };
     value.means(if is_yes { "yes" } else { "no" });
     Ok(is_yes)
 }
@@ -318,7 +326,7 @@ pub(super) fn unless_empty<T>(
     value: &mut ValueText<'_>,
     parse: fn(&mut ValueText<'_>) -> ValueResult<T>,
 ) -> ValueResult<Option<T>> {
-    (!value.text.is_empty()).then(|| parse(value)).transpose()
+    if value.text.is_empty() { Ok(None) } else { parse(value).map(Some) }
 }
 
 pub(super) fn member(members: &mut DynamicConfig, value: &mut ValueText<'_>) -> ValueResult<()> {
@@ -349,7 +357,8 @@ pub(super) fn names(value: &mut ValueText<'_>, spell: fn(&str) -> String) -> Vec
 pub(super) fn most_similar<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     // Comparing only the first 64 characters bounds the work for a very long name.
     let folded = |text: &str| text.chars().take(64).collect::<String>().to_lowercase();
-    let (differences_max, typed) = ((2 + typed.len() / 16).min(typed.len() / 3), folded(typed));
+    let differences_max = (2 + typed.len() / 16).min(typed.len() / 3);
+    let typed = folded(typed);
     let distances = known.into_iter().map(|name| (strsim::osa_distance(&typed, &folded(name)), name));
     distances.filter(|(distance, _)| *distance <= differences_max).min().map(|(_, name)| name)
 }
@@ -405,7 +414,9 @@ pub const LOG_FILTERS: &str =
     "error, warn, info, debug or trace, optionally with levels for modules, as in info,zkd::net=debug";
 
 pub(super) fn log_level(value: &mut ValueText<'_>) -> ValueResult<String> {
-    log_filter(value.text).inspect(|filter| value.means(filter)).map_or_else(|| expected(LOG_FILTERS), Ok)
+    let Some(filter) = log_filter(value.text) else { return expected(LOG_FILTERS) };
+    value.means(&filter);
+    Ok(filter)
 }
 
 /// Parses a level, or a list with levels for modules, into a filter for the log. The log's own parser would take a misspelt level

@@ -43,13 +43,19 @@ impl SettingOrigin {
     /// As commands print it.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        ["shared", "zoo.cfg", "command line", "default"][self as usize]
+        match self {
+            Self::Shared => "shared",
+            Self::File => "zoo.cfg",
+            Self::CommandLine => "command line",
+            Self::Default => "default",
+        }
     }
 }
 
 impl WrittenSettings {
     pub(super) fn add(&mut self, setting: &Setting, normal: Secret) {
-        let (key, text) = (keys::usual_name(setting.name()).to_owned(), Secret(setting.value.clone()));
+        let key = keys::usual_name(setting.name()).to_owned();
+        let text = Secret(setting.value.clone());
         if matches!(setting.place, SettingSource::Line(..)) {
             self.in_file.insert(key.clone(), text.clone());
         }
@@ -130,16 +136,17 @@ impl Config {
 
     /// Warnings about the values in effect that cannot match or work, or that older servers read differently.
     pub(super) fn doubts(&self, is_wanted: fn(&SettingSource) -> bool) -> Vec<String> {
-        let (mut warnings, mut scratch) = (Vec::new(), Self::default());
-        for (key, WrittenValue { text, place, .. }) in
-            self.written.effective.iter().filter(|(_, it)| is_wanted(&it.place))
-        {
+        let mut warnings = Vec::new();
+        let mut scratch = Self::default();
+        let wanted = self.written.effective.iter().filter(|(_, it)| is_wanted(&it.place));
+        for (key, WrittenValue { text, place, .. }) in wanted {
             let setting = Setting::new(place.clone(), key, &text.0);
+            let Ok((_, remarks)) = keys::read(&mut scratch, &setting, ValueContext::of(self)) else { continue };
             // Quotes and comments have a warning of their own, which names the cause.
-            let read = keys::read(&mut scratch, &setting, ValueContext::of(self))
-                .ok()
-                .filter(|_| setting.quote_or_comment().is_none());
-            for remark in read.into_iter().flat_map(|(_, remarks)| remarks) {
+            if setting.quote_or_comment().is_some() {
+                continue;
+            }
+            for remark in remarks {
                 let text = match remark {
                     Remark::Unusable(text) | Remark::Ambiguous(text) => text,
                     Remark::Respelt(form) => {
@@ -148,10 +155,8 @@ impl Config {
                     Remark::Ineffective(_) | Remark::Ignored(_) => continue,
                 };
                 let is_escaped = text.contains('\\') && matches!(place, SettingSource::Line(..));
-                warnings.push(format!(
-                    "{place}: {key}: {text}{}",
-                    if is_escaped { "; in a file, double each backslash" } else { "" }
-                ));
+                let advice = if is_escaped { "; in a file, double each backslash" } else { "" };
+                warnings.push(format!("{place}: {key}: {text}{advice}"));
             }
         }
         // Two spellings of an identity may have been different identities for an earlier release.

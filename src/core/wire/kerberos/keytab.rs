@@ -67,13 +67,18 @@ impl Keytab {
             return Err(KeytabError::Long);
         }
         let mut input = Bytes::new(file.strip_prefix(&[5, 2]).ok_or(KeytabError::Format)?);
-        let (mut keytab, mut has_ended) = (Self::default(), false);
-        // A line end that a tool has appended is harmless.
-        while !matches!(&file[file.len() - input.len()..], b"" | b"\n" | b"\r\n") {
+        let mut keytab = Self::default();
+        let mut has_ended = false;
+        loop {
             let at = file.len() - input.len();
+            // A line end that a tool has appended is harmless.
+            if matches!(&file[at..], b"" | b"\n" | b"\r\n") {
+                break;
+            }
             match keytab.read_entry(&mut input) {
                 // MIT Kerberos stops at a length of 0, so anything may follow. Java reads on.
-                Some(length) => has_ended |= length == 0,
+                Some(0) => has_ended = true,
+                Some(_) => {}
                 None if has_ended => break,
                 None => return Err(KeytabError::Damaged(at)),
             }
@@ -92,18 +97,19 @@ impl Keytab {
         let realm = counted(&mut entry)?;
         let components = (0..count).map(|_| counted(&mut entry)).collect::<Option<Vec<_>>>()?;
         let _name_type_and_time = entry.take(8)?;
-        let version = u32::from(entry.u8()?);
+        let short_version = u32::from(entry.u8()?);
         let number = i32::from(entry.u16()?.cast_signed());
         let key = counted(&mut entry)?;
-        let version = entry.u32().filter(|version| *version != 0).unwrap_or(version);
+        let version = match entry.u32() {
+            None | Some(0) => short_version,
+            Some(long_version) => long_version,
+        };
         if let Some(principal) = owner(&components, realm) {
             match EncryptionType::from_number(number) {
                 Some(known) => {
-                    self.entries.extend(EncryptionKey::new(known, key).map(|key| KeytabEntry {
-                        principal,
-                        version,
-                        key,
-                    }));
+                    if let Some(key) = EncryptionKey::new(known, key) {
+                        self.entries.push(KeytabEntry { principal, version, key });
+                    }
                 }
                 None => self.unsupported.push((principal, EncryptionTypeName(number))),
             }
@@ -143,12 +149,9 @@ impl Keytab {
     #[must_use]
     pub fn login_keys(&self, principal: &Principal, allowed: &[EncryptionType]) -> Vec<EncryptionKey> {
         let mut keys = self.newest_first(principal);
-        let is_allowed = |entry: &&&KeytabEntry| allowed.contains(&entry.key.encryption_type());
-        if let Some(version) = keys.iter().find(is_allowed).map(|entry| entry.version) {
-            let newest = keys.iter().filter(is_allowed).filter(|entry| entry.version == version);
-            let found: Vec<_> = newest.map(|entry| entry.key.encryption_type()).collect();
-            let types: Vec<_> = allowed.iter().filter(|wanted| found.contains(wanted)).collect();
-            keys.retain(|entry| types.contains(&&entry.key.encryption_type()));
+        let types = newest_allowed_types(&keys, allowed);
+        if !types.is_empty() {
+            keys.retain(|entry| types.contains(&entry.key.encryption_type()));
         }
         keys.into_iter().map(|entry| entry.key.clone()).collect()
     }
@@ -166,20 +169,31 @@ impl Keytab {
     }
 }
 
+/// The `allowed` types among the keys of the newest version that has such a key. Empty if no version has one.
+fn newest_allowed_types(newest_first: &[&KeytabEntry], allowed: &[EncryptionType]) -> Vec<EncryptionType> {
+    let mut usable = newest_first.to_vec();
+    usable.retain(|entry| allowed.contains(&entry.key.encryption_type()));
+    let Some(newest) = usable.first() else { return Vec::new() };
+    let of_newest_version = usable.iter().filter(|entry| entry.version == newest.version);
+    of_newest_version.map(|entry| entry.key.encryption_type()).collect()
+}
+
 fn counted<'a>(entry: &mut Bytes<'a>) -> Option<&'a [u8]> {
     let length = entry.u16()?;
     entry.take(length.into())
 }
 
 fn owner(components: &[&[u8]], realm: &[u8]) -> Option<Principal> {
-    Principal::new(components.iter().copied().map(text).collect::<Option<_>>()?, text(realm)?).ok()
+    let components = components.iter().copied().map(text).collect::<Option<_>>()?;
+    Principal::new(components, text(realm)?).ok()
 }
 
 fn is_same_name(one: &Principal, other: &Principal) -> bool {
     let is_same = |one: &str, other: &str| {
         one.chars().flat_map(char::to_lowercase).eq(other.chars().flat_map(char::to_lowercase))
     };
-    let (ones, others) = (one.components(), other.components());
+    let ones = one.components();
+    let others = other.components();
     is_same(one.realm(), other.realm())
         && ones.len() == others.len()
         && ones.iter().zip(others).all(|(one, other)| is_same(one, other))
