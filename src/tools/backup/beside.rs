@@ -29,7 +29,8 @@ pub(super) fn open_or_wait(
     recipients: Option<&AgeRecipients>,
     servers: &Servers,
 ) -> anyhow::Result<WriterTurn> {
-    let (now, began) = (Timestamp::now(), Instant::now());
+    let asked = Timestamp::now();
+    let began = Instant::now();
     let mut complete_since = None;
     loop {
         let in_use = match BackupWriter::open_for(address, recipients) {
@@ -37,7 +38,9 @@ pub(super) fn open_or_wait(
             opened => return Ok(WriterTurn::Own(Box::new(opened?))),
         };
         let backups = Location::open(address)?.catalog()?.backups;
-        if let Some(latest) = Timeline(&backups).latest().filter(|latest| latest.complete_until() >= now) {
+        if let Some(latest) = Timeline(&backups).latest()
+            && latest.complete_until() >= asked
+        {
             if recipients.is_some_and(|recipients| latest.manifest().recipients != recipients.names()) {
                 bail!("{in_use}; it does not encrypt as this command asks, so restart it with these options");
             }
@@ -49,7 +52,8 @@ pub(super) fn open_or_wait(
                     Err(error) => reasons.push(error.to_string()),
                 }
             }
-            if complete_since.get_or_insert_with(Instant::now).elapsed() > LAG_MAX {
+            let lag = complete_since.get_or_insert_with(Instant::now).elapsed();
+            if lag > LAG_MAX {
                 bail!("{in_use}; it may back up another ensemble: {}", reasons.join("; "));
             }
         }

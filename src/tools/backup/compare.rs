@@ -64,7 +64,10 @@ pub(super) fn txn_at(servers: &Servers, url: &AdminUrl, zxid: Zxid) -> Result<Op
 /// because all new servers begin with equal files.
 fn has_snapshot(servers: &Servers, url: &AdminUrl, manifest: &Manifest) -> Result<bool, AskError> {
     let is_candidate = manifest.log().is_empty() && manifest.server == Servers::name(url);
-    let Some(source) = manifest.snapshot_source.as_ref().filter(|_| is_candidate) else { return Ok(false) };
+    if !is_candidate {
+        return Ok(false);
+    }
+    let Some(source) = &manifest.snapshot_source else { return Ok(false) };
     match servers.snapshot_from(url, manifest.log_end(), source.tail_offset()) {
         Ok(rest) => {
             source.ends_with(rest).map_err(|error| AskError::Connection { url: url.clone(), why: error.to_string() })

@@ -118,7 +118,9 @@ impl Copier {
 
     /// This member has the history of the current backup.
     fn trust(&mut self, url: &AdminUrl) {
-        (self.preferred, self.other_history_since, self.is_known_ensemble) = (Some(url.clone()), None, true);
+        self.preferred = Some(url.clone());
+        self.other_history_since = None;
+        self.is_known_ensemble = true;
     }
 
     /// The location has caught up with this member.
@@ -162,12 +164,13 @@ impl Copier {
         if self.is_known_ensemble || self.writer.current().is_none() {
             self.writer.remove_half_written();
         }
-        let (asked, has_log) = (Timestamp::now(), self.servers.sends_log(url)?);
+        let asked = Timestamp::now();
+        let has_log = self.servers.sends_log(url)?;
         let mut origin = SnapshotOrigin {
             zxid: Zxid::ZERO,
             server: from.clone(),
             members: self.servers.addresses(),
-            ensemble_id: has_log.then(|| self.servers.ensemble_id(url)).flatten(),
+            ensemble_id: if has_log { self.servers.ensemble_id(url) } else { None },
             taken: asked,
             last_txn: None,
             relation: Relation::Unknown,
@@ -177,16 +180,20 @@ impl Copier {
             let made = self.servers.make_snapshot(url)?;
             // Only the headers are needed: they give the zxid if the server declined to take another snapshot.
             let zxid = self.servers.snapshot_file(url, made)?.zxid;
-            (origin.taken, origin.last_txn) = (Timestamp::now(), txn_at(&self.servers, url, zxid)?);
-            (origin.zxid, origin.relation) = (zxid, self.finish_log(url, zxid)?);
-            let has_it = self.writer.current().is_some_and(|backup| {
+            origin.taken = Timestamp::now();
+            origin.last_txn = txn_at(&self.servers, url, zxid)?;
+            origin.zxid = zxid;
+            origin.relation = self.finish_log(url, zxid)?;
+            let is_backed_up = self.writer.current().is_some_and(|backup| {
                 zxid < backup.manifest().log_end() || zxid == backup.manifest().snapshot().first_zxid
             });
             match origin.relation {
                 Relation::Continues if self.writer.has_other_recipients() && Some(zxid) < self.log_end() => {
                     bail!("other keys need a new backup, and {from} declines to take a newer snapshot for now")
                 }
-                Relation::Continues if has_it && !self.writer.has_other_recipients() && !self.writer.is_damaged() => {
+                Relation::Continues
+                    if is_backed_up && !self.writer.has_other_recipients() && !self.writer.is_damaged() =>
+                {
                     return Ok(Copied { from, zxid, znodes: None });
                 }
                 Relation::AfterGap if Some(zxid) <= self.log_end() => {
@@ -202,7 +209,8 @@ impl Copier {
             self.servers.stream_snapshot(url)?
         };
         if !has_log {
-            (origin.zxid, origin.taken) = (download.zxid, Timestamp::now());
+            origin.zxid = download.zxid;
+            origin.taken = Timestamp::now();
         }
         let znodes = store(&mut self.writer, download, &origin, self.shows_progress)?;
         if !has_log {
@@ -218,7 +226,8 @@ impl Copier {
     /// Warns if a new backup does not continue the previous one.
     fn report_gap(&self, previous: &Backup, has_log: bool) {
         let Some(new) = self.writer.current() else { return };
-        let (name, end) = (previous.name(), previous.last_zxid());
+        let name = previous.name();
+        let end = previous.last_zxid();
         if new.ensemble() != previous.ensemble() {
             tracing::warn!(
                 "the new backup is of another ensemble than the backup {name}, or of a restored one at another address; \
@@ -262,18 +271,19 @@ impl Copier {
         loop {
             // The beginning of an epoch is no txn.
             let lacks_txns = until.counter() != 0 && self.log_end() < Some(until);
-            match self.follow_member(url, if lacks_txns { LOGGED_WITHIN_SECONDS } else { 0 }, Some(until))? {
+            let wait_seconds = if lacks_txns { LOGGED_WITHIN_SECONDS } else { 0 };
+            match self.follow_member(url, wait_seconds, Some(until))? {
                 Followed::Added(_) if self.log_end() < Some(until) => {}
                 Followed::Nothing if lacks_txns => return Ok(Relation::AfterGap),
                 Followed::Added(_) | Followed::Nothing => return Ok(Relation::Continues),
                 Followed::NoLog => return Ok(Relation::Unknown),
                 Followed::NotYet(why) | Followed::NeedsSnapshot(why) => {
                     self.gap_reason = Some(why);
-                    let found = self.writer.current().map(|backup| compare(&self.servers, url, backup)).transpose()?;
-                    return Ok(match found {
-                        Some(HistoryMatch::Same) => Relation::AfterGap,
-                        Some(HistoryMatch::Differs) => Relation::Diverged,
-                        Some(HistoryMatch::Unknown) | None => Relation::Unknown,
+                    let Some(backup) = self.writer.current() else { return Ok(Relation::Unknown) };
+                    return Ok(match compare(&self.servers, url, backup)? {
+                        HistoryMatch::Same => Relation::AfterGap,
+                        HistoryMatch::Differs => Relation::Diverged,
+                        HistoryMatch::Unknown => Relation::Unknown,
                     });
                 }
             }
@@ -282,7 +292,10 @@ impl Copier {
 
     /// Adds the next txns to the current backup, up to `until`. If there are none, the server waits for some seconds.
     pub(super) fn follow(&mut self, wait_seconds: u64, until: Option<Zxid>) -> anyhow::Result<Followed> {
-        let (mut gap, mut other_history, mut has_no_log, mut failures) = (None, None, false, Vec::new());
+        let mut gap = None;
+        let mut other_history = None;
+        let mut has_no_log = false;
+        let mut failures = Vec::new();
         for url in self.members() {
             let asked = Timestamp::now();
             match self.follow_member(&url, wait_seconds, until) {
@@ -300,6 +313,7 @@ impl Copier {
                 Ok(Followed::NoLog) => has_no_log = true,
                 Ok(Followed::NotYet(why)) => other_history = Some(why),
                 Ok(Followed::NeedsSnapshot(why)) => gap = Some(why),
+                // The fault is with this member or its response, not with the location, so the next member is asked.
                 Err(error) if matches!(error.downcast_ref(), None | Some(WriteError::Log(_))) => {
                     failures.push(format!("{error:#}"));
                 }
@@ -308,19 +322,23 @@ impl Copier {
             self.servers.check_interrupt()?;
         }
         let had_log = self.writer.current().is_some_and(|backup| backup.manifest().last_txn.is_some());
-        let why = match (gap, other_history) {
-            (Some(why), _) => why,
+        let why = if let Some(why) = gap {
+            why
+        } else if let Some(why) = other_history {
             // A single server has nobody to lag behind.
-            (_, Some(why)) if self.servers.urls().len() < 2 => why,
-            (_, Some(why))
-                if self.other_history_since.get_or_insert_with(Instant::now).elapsed() < OTHER_HISTORY_AFTER =>
-            {
-                return Ok(Followed::NotYet(why));
+            if self.servers.urls().len() >= 2 {
+                let since = self.other_history_since.get_or_insert_with(Instant::now);
+                if since.elapsed() < OTHER_HISTORY_AFTER {
+                    return Ok(Followed::NotYet(why));
+                }
             }
-            (_, Some(why)) => why,
-            _ if has_no_log && !had_log => return Ok(Followed::NoLog),
-            _ if has_no_log && failures.is_empty() => "the servers no longer send their log".to_owned(),
-            _ => bail!("cannot copy the log: {}", failures.join("; ")),
+            why
+        } else if has_no_log && !had_log {
+            return Ok(Followed::NoLog);
+        } else if has_no_log && failures.is_empty() {
+            "the servers no longer send their log".to_owned()
+        } else {
+            bail!("cannot copy the log: {}", failures.join("; "));
         };
         self.gap_reason = Some(why.clone());
         Ok(Followed::NeedsSnapshot(why))
@@ -352,7 +370,8 @@ impl Copier {
         let Some(backup) = self.writer.current() else {
             return Ok(Followed::NeedsSnapshot("there is no backup yet".to_owned()));
         };
-        let (after, name) = (backup.manifest().log_end(), Servers::name(url));
+        let after = backup.manifest().log_end();
+        let name = Servers::name(url);
         let answer = match self.servers.txn_log(url, after, wait_seconds) {
             Err(error) if error.status() == Some(StatusCode::GONE) => {
                 return Ok(Followed::NeedsSnapshot(error.to_string()));
@@ -388,7 +407,10 @@ impl Copier {
             return Ok(Followed::NeedsSnapshot("it is damaged".to_owned()));
         }
         let added = if is_wanted { self.writer.add_log(answer, until) } else { Ok(None) };
-        self.idle = (!has_txns && wait_seconds > 0).then(|| idle.unwrap_or_else(|| (url.clone(), Instant::now())));
+        if !has_txns && wait_seconds > 0 {
+            // An earlier comparison keeps its time, so that it expires.
+            self.idle = Some(idle.unwrap_or_else(|| (url.clone(), Instant::now())));
+        }
         let followed = match added {
             Ok(Some(part)) => Followed::Added(part),
             Ok(None) if is_wanted => bail!("{name}: the response ends before its first transaction"),

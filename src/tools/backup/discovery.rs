@@ -27,7 +27,8 @@ pub(super) async fn admin_servers(
         let patient = Connector { timeout: Some(connector.admin_timeout()), ..connector.clone() };
         surveys = survey_each(&patient, targets).await;
     }
-    let (mut all, mut reasons) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut reasons = Vec::new();
     for (server, members) in targets.servers.iter().zip(&surveys) {
         let member = members.iter().find(|member| member.named).cloned().unwrap_or_default();
         match named_admin(remote, server, &member) {
@@ -45,8 +46,13 @@ pub(super) async fn admin_servers(
         "a backup needs an admin server: {}. If there is one, name its port with --server",
         reasons.join("; ")
     );
-    let is_first = |(at, url): &(usize, &AdminUrl)| !all[..*at].contains(url);
-    Ok(all.iter().enumerate().filter(is_first).map(|(_, url)| url.clone()).collect())
+    let mut distinct = Vec::new();
+    for url in all {
+        if !distinct.contains(&url) {
+            distinct.push(url);
+        }
+    }
+    Ok(distinct)
 }
 
 /// The members that each named server leads to. Each is asked on its own, so that each result can be matched with its address.
@@ -55,7 +61,11 @@ async fn survey_each(connector: &Connector, targets: &mut Targets) -> Vec<Vec<Me
         collect(connector, &Targets { servers: vec![server.clone()], ..targets.clone() }).await
     };
     let surveys = join_all(targets.servers.iter().map(survey)).await;
-    surveys.iter().filter(|overview| overview.leader().is_some()).for_each(|overview| targets.remember(overview));
+    for overview in &surveys {
+        if overview.leader().is_some() {
+            targets.remember(overview);
+        }
+    }
     surveys.into_iter().map(|overview| overview.members).collect()
 }
 

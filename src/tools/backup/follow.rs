@@ -77,10 +77,12 @@ impl fmt::Display for BackupSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Some(name), Some(last)) = (&self.name, &self.last_zxid) else { return f.write_str("nothing was copied") };
         let znodes = self.znodes.map(|count| format!("{} znodes, ", HumanCount(count))).unwrap_or_default();
-        let note = match (self.by_other_process, self.has_log) {
-            (true, _) => "; copied by the zkd backup that is already running".to_owned(),
-            (_, true) => String::new(),
-            (_, false) => format!("; {NO_LOG}"),
+        let note = if self.by_other_process {
+            "; copied by the zkd backup that is already running".to_owned()
+        } else if self.has_log {
+            String::new()
+        } else {
+            format!("; {NO_LOG}")
         };
         write!(f, "backup {name}: {znodes}transactions up to {last}, {}{note}", HumanBytes(self.bytes))
     }
@@ -95,7 +97,9 @@ pub(super) fn copy_once(
     let mut retries = 0;
     let summary = loop {
         let result = try_once(copier, snapshot_every);
-        if result.is_ok() || retries == RETRIES_MAX || !copier.writer.reload_if_in_doubt().unwrap_or(false) {
+        let tries_again =
+            result.is_err() && retries < RETRIES_MAX && copier.writer.reload_if_in_doubt().unwrap_or(false);
+        if !tries_again {
             break result?;
         }
         retries += 1;
@@ -111,13 +115,15 @@ pub(super) fn copy_once(
 fn try_once(copier: &mut Copier, snapshot_every: Option<Duration>) -> anyhow::Result<BackupSummary> {
     let is_due =
         snapshot_every.is_none_or(|every| is_due(copier.writer.current(), every)) || copier.writer.needs_new_backup();
-    let mut copied = is_due.then(|| copier.copy_snapshot()).transpose()?;
+    let mut copied = if is_due { Some(copier.copy_snapshot()?) } else { None };
     let mut log = copy_log(copier)?;
     if log == CopiedLog::NeedsSnapshot {
         copied = Some(copier.copy_snapshot()?);
         log = copy_log(copier)?;
     }
-    Ok(BackupSummary::new(copier.writer.current(), copied.and_then(|copied| copied.znodes), log != CopiedLog::None))
+    let znodes = copied.and_then(|copied| copied.znodes);
+    let has_log = log != CopiedLog::None;
+    Ok(BackupSummary::new(copier.writer.current(), znodes, has_log))
 }
 
 fn copy_log(copier: &mut Copier) -> anyhow::Result<CopiedLog> {
@@ -157,11 +163,17 @@ pub(super) fn follow(
         last_snapshot: None,
     };
     let mut failures: Option<FailureStreak> = None;
-    let mut source = None;
+    let mut last_source = None;
     loop {
         // A member that has stopped sending may have been replaced.
-        let has_moved = std::mem::replace(&mut source, follower.copier.source()).is_some_and(|old| Some(old) != source);
-        let has_changed = members.take_change().map(|new| follower.copier.servers.remember(new)).is_some();
+        let source = follower.copier.source();
+        let has_moved = last_source.is_some() && source != last_source;
+        last_source = source;
+        let mut has_changed = false;
+        if let Some(new_members) = members.take_change() {
+            follower.copier.servers.remember(new_members);
+            has_changed = true;
+        }
         if (failures.is_some() || has_moved || has_changed)
             && let Err(error) = follower.copier.servers.discover()
         {
@@ -186,8 +198,9 @@ pub(super) fn follow(
                 }
                 let failures = failures.get_or_insert_with(FailureStreak::new);
                 failures.log(&format!("{error:#}"));
+                let pause = if is_refused { PAUSE_REFUSED } else { failures.pause() };
                 // After a signal, the next step ends the loop.
-                let _signal = follower.copier.servers.pause(if is_refused { PAUSE_REFUSED } else { failures.pause() });
+                let _signal = follower.copier.servers.pause(pause);
             }
         }
     }
@@ -259,7 +272,8 @@ impl Follower<'_> {
 
     fn copy_snapshot(&mut self) -> anyhow::Result<()> {
         let copied = self.copier.copy_snapshot()?;
-        (self.has_log, self.last_snapshot) = (true, Some(Instant::now()));
+        self.has_log = true;
+        self.last_snapshot = Some(Instant::now());
         let Copied { from, zxid, znodes } = copied;
         match znodes {
             Some(znodes) => tracing::info!(
@@ -277,8 +291,9 @@ impl Follower<'_> {
 }
 
 fn is_due(current: Option<&Backup>, every: Duration) -> bool {
-    let age = |backup: &Backup| Duration::try_from(Timestamp::now().duration_since(backup.manifest().created));
-    current.is_none_or(|backup| age(backup).is_ok_and(|age| age >= every))
+    let Some(backup) = current else { return true };
+    let age = Timestamp::now().duration_since(backup.manifest().created);
+    Duration::try_from(age).is_ok_and(|age| age >= every)
 }
 
 /// A run of consecutive failures.

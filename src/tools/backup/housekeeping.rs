@@ -86,7 +86,10 @@ impl Housekeeping {
     fn serve(&self, requests: &Receiver<String>) {
         loop {
             let outcome = match requests.recv_timeout(REPLACED_FILES_STAY) {
-                Ok(current) => self.run(&requests.try_iter().last().unwrap_or(current)),
+                Ok(first) => {
+                    let newest = requests.try_iter().last().unwrap_or(first);
+                    self.run(&newest)
+                }
                 // Retention waits for a snapshot: while the backup fails, the old ones stay.
                 Err(RecvTimeoutError::Timeout) => self.remove_all_replaced(),
                 Err(RecvTimeoutError::Disconnected) => return,

@@ -53,7 +53,8 @@ impl RecipientArgs {
         for path in &self.recipients_files {
             add_lines(&read_file(path)?, &path.display().to_string(), |line| recipients.add(without_label(line)))?;
         }
-        Ok((self.no_encryption || !recipients.names().is_empty()).then_some(recipients))
+        let has_chosen = self.no_encryption || !recipients.names().is_empty();
+        Ok(has_chosen.then_some(recipients))
     }
 }
 
@@ -63,15 +64,22 @@ impl IdentityArgs {
         // A file that was saved with `age-keygen &> FILE` has the public key without a `#`.
         let mut add = |line: &str| if without_label(line) == line { identities.add(line) } else { Ok(()) };
         let mut files = self.identity_files.clone();
-        match std::env::var(IDENTITY_VARIABLE).ok().filter(|value| files.is_empty() && !value.trim().is_empty()) {
-            Some(keys) if has_private_key(&keys) => add_lines(&keys, IDENTITY_VARIABLE, &mut add)?,
-            Some(path) => files.push(path.trim().into()),
-            None => {}
+        if files.is_empty()
+            && let Ok(value) = std::env::var(IDENTITY_VARIABLE)
+            && !value.trim().is_empty()
+        {
+            if has_private_key(&value) {
+                add_lines(&value, IDENTITY_VARIABLE, &mut add)?;
+            } else {
+                files.push(value.trim().into());
+            }
         }
         for path in &files {
             add_lines(&read_file(path)?, &path.display().to_string(), &mut add)?;
         }
-        if let Some(path) = files.first().filter(|_| identities.is_empty()) {
+        if identities.is_empty()
+            && let Some(path) = files.first()
+        {
             bail!("{}: {}", path.display(), AgeKeyError::Public);
         }
         Ok(identities)
@@ -107,7 +115,8 @@ fn read_file(path: &Path) -> anyhow::Result<String> {
         !has_private_key(&path.to_string_lossy()) || path.exists(),
         "expected the name of a file, not a private key: other users can see command lines"
     );
-    let (name, mut bytes) = (path.display(), Vec::new());
+    let name = path.display();
+    let mut bytes = Vec::new();
     File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
         .with_context(|| format!("read the key file {name}"))?;

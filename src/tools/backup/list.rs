@@ -51,7 +51,8 @@ pub(super) fn print(args: &ListArgs, catalog: &Catalog, backups: &[(&Backup, Opt
     text.push_str(if backups.iter().any(|(_, state)| state.is_some()) { "  STATE\n" } else { "  SERVER\n" });
     for (backup, state) in backups {
         let [from, to] = [backup.first_time(), backup.complete_until()].map(|time| zoned_time(time.as_millisecond()));
-        let (last, size) = (backup.last_zxid().to_string(), HumanBytes(backup.bytes()).to_string());
+        let last = backup.last_zxid().to_string();
+        let size = HumanBytes(backup.bytes()).to_string();
         let end = Safe(state.as_deref().unwrap_or(&backup.manifest().server));
         let name = Safe(backup.name()).to_string();
         // A string takes all that is written to it.

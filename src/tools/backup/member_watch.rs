@@ -7,42 +7,60 @@ use std::{io, thread};
 
 use parking_lot::Mutex;
 use zkd_client::admin_api::http_client::Connector;
-use zkd_client::admin_api::overview::{KnownMember, Member, Overview, Route, Targets, ask, collect};
+use zkd_client::admin_api::overview::{KnownMember, Overview, Route, Targets, ask, collect};
 use zkd_io::terminal::signals::runtime;
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// The same if the servers list no members: a standalone one, or Apache's, which log a warning whenever they are asked.
+/// The interval if the servers list no members: a standalone one, or Apache's, which log a warning whenever they are asked.
 const UNLISTED_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The handle of the thread, which ends when this is dropped.
-pub(super) struct MemberWatch(Arc<Mutex<Option<Vec<KnownMember>>>>);
+pub(super) struct MemberWatch {
+    /// The new members, until they are taken.
+    changed: Arc<Mutex<Option<Vec<KnownMember>>>>,
+}
 
-/// The one member that is asked while nothing changes, and the members that it has listed.
-struct ListingMember(Route, Vec<KnownMember>);
+/// The one member that is asked while nothing changes.
+struct ListingMember {
+    route: Route,
+    /// The members that it has listed.
+    listed: Vec<KnownMember>,
+}
 
 impl ListingMember {
+    /// The first member that serves, lists members and has an admin server. The leader is tried first.
     fn find(overview: &Overview) -> Option<Self> {
-        let listing = |member: &Member| {
-            let info = member.info.as_ref().filter(|info| info.serves && !info.members.is_empty())?;
-            Some(Self(Route::Admin(member.admin.clone()?), info.members.clone()))
-        };
-        overview.leader().into_iter().chain(&overview.members).find_map(listing)
+        for member in overview.leader().into_iter().chain(&overview.members) {
+            let Some(info) = &member.info else { continue };
+            let Some(admin) = &member.admin else { continue };
+            if info.serves && !info.members.is_empty() {
+                return Some(Self { route: Route::Admin(admin.clone()), listed: info.members.clone() });
+            }
+        }
+        None
     }
 
     async fn lists_the_same(&self, connector: &Connector) -> bool {
-        ask(connector, &self.0, "").await.is_ok_and(|reached| reached.info.serves && reached.info.members == self.1)
+        let Ok(reached) = ask(connector, &self.route, "").await else { return false };
+        reached.info.serves && reached.info.members == self.listed
     }
 }
 
 impl MemberWatch {
     pub(super) fn start(connector: Connector, mut targets: Targets) -> io::Result<Self> {
-        let (runtime, changed) = (runtime()?, Arc::<Mutex<_>>::default());
-        let handle = Arc::downgrade(&changed);
+        let runtime = runtime()?;
+        let changed = Arc::new(Mutex::new(None));
+        // The thread has only a weak reference, by which it notices that the watch was dropped.
+        let weak_changed = Arc::downgrade(&changed);
         let work = move || {
-            let mut source = None::<ListingMember>;
-            while let Some(changed) = handle.upgrade() {
+            let mut source: Option<ListingMember> = None;
+            while let Some(changed) = weak_changed.upgrade() {
                 let mut pause = INTERVAL;
-                if !source.as_ref().is_some_and(|source| runtime.block_on(source.lists_the_same(&connector))) {
+                let is_unchanged = match &source {
+                    Some(source) => runtime.block_on(source.lists_the_same(&connector)),
+                    None => false,
+                };
+                if !is_unchanged {
                     let overview = runtime.block_on(collect(&connector, &targets));
                     source = ListingMember::find(&overview);
                     // A server that does not serve may be a removed member, which knows only the old ones.
@@ -58,15 +76,16 @@ impl MemberWatch {
             }
         };
         thread::Builder::new().name("members".to_owned()).spawn(work)?;
-        Ok(Self(changed))
+        Ok(Self { changed })
     }
 
     /// The members, if they or their ports have changed since the last call.
     pub(super) fn take_change(&self) -> Option<Vec<KnownMember>> {
-        self.0.lock().take()
+        self.changed.lock().take()
     }
 }
 
+/// Whether some servers have answered, and none of them lists members.
 fn lists_no_members(overview: &Overview) -> bool {
     let mut infos = overview.members.iter().filter_map(|member| member.info.as_ref()).peekable();
     infos.peek().is_some() && infos.all(|info| info.members.is_empty())

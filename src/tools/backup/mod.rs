@@ -145,17 +145,12 @@ fn copy(args: &BackupArgs) -> anyhow::Result<ExitCode> {
     let notifier = BackupNotifier::start(remote.connector.clone(), args.continuous.then_some(args.log_every))?;
     let mut servers = Servers::new(remote, interrupt.clone());
     servers.discover()?;
-    // The writer creates a missing directory first.
+    // The location is opened only after the writer, which creates a missing directory.
     let housekeeping =
         || anyhow::Ok(Housekeeping { location: Location::open(location)?, keep: args.keep.clone(), interrupt });
     if args.continuous {
-        let mut copier = Copier::new(
-            servers,
-            BackupWriter::open_for(location, recipients.as_ref())?,
-            notifier,
-            args.new_ensemble,
-            false,
-        );
+        let writer = BackupWriter::open_for(location, recipients.as_ref())?;
+        let mut copier = Copier::new(servers, writer, notifier, args.new_ensemble, false);
         let snapshot_every = args.snapshot_every.unwrap_or(SNAPSHOT_EVERY_DEFAULT);
         follow::follow(&mut copier, snapshot_every, args.log_every, housekeeping()?)?;
         return Ok(ExitCode::SUCCESS);

@@ -34,6 +34,12 @@ enum Refused {
     MaxAge,
 }
 
+struct Refusal {
+    member: AdminUrl,
+    what: Refused,
+    since: Instant,
+}
+
 struct BackupNotice {
     members: Vec<AdminUrl>,
     zxid: Zxid,
@@ -48,7 +54,8 @@ impl BackupNotifier {
     pub(super) fn start(connector: Connector, log_every: Option<Duration>) -> io::Result<Self> {
         let max_age = log_every.map(|every| every.saturating_add(OVERDUE_AFTER));
         let max_age_ms = max_age.and_then(|age| age.as_millis().try_into().ok());
-        let ((sender, notices), runtime) = (channel(), runtime()?);
+        let (sender, notices) = channel();
+        let runtime = runtime()?;
         let work = move || report_all(&runtime, &connector, &notices, max_age_ms);
         let thread = thread::Builder::new().name("notifier".to_owned()).spawn(work)?;
         Ok(Self(Some((sender, thread))))
@@ -57,7 +64,8 @@ impl BackupNotifier {
     /// Reports the end of a backup, soon.
     pub(super) fn report(&self, members: &[AdminUrl], backup: &Backup) {
         let Some((sender, _)) = &self.0 else { return };
-        let (zxid, complete_until) = (backup.last_zxid(), backup.complete_until());
+        let zxid = backup.last_zxid();
+        let complete_until = backup.complete_until();
         let _ended = sender.send(BackupNotice { members: members.to_vec(), zxid, complete_until });
     }
 }
@@ -72,23 +80,26 @@ impl Drop for BackupNotifier {
 }
 
 fn report_all(runtime: &Runtime, connector: &Connector, notices: &Receiver<BackupNotice>, max_age_ms: Option<u64>) {
-    let mut refusals: Vec<(AdminUrl, Refused, Instant)> = Vec::new();
+    let mut refusals: Vec<Refusal> = Vec::new();
     let mut due = Instant::now();
     while let Ok(mut notice) = notices.recv() {
+        // Of the notices that arrive until the next report is due, only the last one is sent.
         while let Ok(newer) = notices.recv_timeout(due.saturating_duration_since(Instant::now())) {
             notice = newer;
         }
-        refusals.retain(|(_, _, since)| since.elapsed() < REFUSAL_HOLDS);
+        refusals.retain(|refusal| refusal.since.elapsed() < REFUSAL_HOLDS);
         let has_refused =
-            |url: &AdminUrl, what| refusals.iter().any(|(member, refused, _)| member == url && *refused == what);
+            |url: &AdminUrl, what| refusals.iter().any(|refusal| refusal.member == *url && refusal.what == what);
         notice.members.retain(|url| !has_refused(url, Refused::Login));
         let reports = notice.members.iter().map(|url| {
             let max_age_ms = if has_refused(url, Refused::MaxAge) { None } else { max_age_ms };
             report_to(connector, url, &notice, max_age_ms)
         });
         let outcomes = runtime.block_on(join_all(reports));
-        for (url, refused) in notice.members.into_iter().zip(outcomes) {
-            refusals.extend(refused.map(|refused| (url, refused, Instant::now())));
+        for (member, refused) in notice.members.into_iter().zip(outcomes) {
+            if let Some(what) = refused {
+                refusals.push(Refusal { member, what, since: Instant::now() });
+            }
         }
         due = Instant::now() + REPORT_EVERY;
     }

@@ -25,13 +25,19 @@ pub(super) struct RetentionConfig {
 impl RetentionConfig {
     /// The backups that no rule keeps. `backups` are those of one ensemble, and begin with the newest one, which always stays.
     pub(super) fn outdated<'a>(&self, backups: &'a [Backup], now: Timestamp) -> Vec<&'a Backup> {
+        if self.count.is_none() && self.time.is_none() {
+            return Vec::new();
+        }
         let is_kept = |index: usize| {
+            if index == 0 {
+                return true;
+            }
             let is_new = self.count.is_some_and(|count| index < count as usize);
             // A backup is needed for every point in time until the next one began.
-            let next = index.checked_sub(1).map(|next| backups[next].manifest().created);
-            let age = |begin: Timestamp| Duration::try_from(now.duration_since(begin)).unwrap_or_default();
-            let is_young = self.time.is_some_and(|time| next.is_none_or(|next| age(next) <= time));
-            index == 0 || is_new || is_young || self.count.is_none() && self.time.is_none()
+            let superseded = backups[index - 1].manifest().created;
+            let age = Duration::try_from(now.duration_since(superseded)).unwrap_or_default();
+            let is_young = self.time.is_some_and(|time| age <= time);
+            is_new || is_young
         };
         backups.iter().enumerate().filter(|(index, _)| !is_kept(*index)).map(|(_, backup)| backup).collect()
     }

@@ -151,8 +151,12 @@ impl Servers {
         offset: u64,
         time_limit: Duration,
     ) -> Result<AdminResponse<'_>, AskError> {
-        let range = HeaderValue::try_from(format!("bytes={offset}-")).ok().filter(|_| offset > 0);
-        let headers = range.map(|range| (RANGE, range)).into_iter().collect();
+        let mut headers = HeaderMap::new();
+        if offset > 0
+            && let Ok(range) = HeaderValue::try_from(format!("bytes={offset}-"))
+        {
+            headers.insert(RANGE, range);
+        }
         let lost = |why: String| AskError::Connection { url: url.clone(), why };
         let sent = self.remote.connector.send(Method::GET, url, command, headers, time_limit);
         let response = self.wait_for(url, sent)?;
@@ -182,7 +186,8 @@ impl Servers {
     pub(super) fn member_ahead(&mut self, url: &AdminUrl, after: Zxid) -> Option<AdminUrl> {
         let others: Vec<_> =
             self.urls.iter().filter(|other| *other != url && !self.refusing.contains(other)).cloned().collect();
-        let (connector, command) = (&self.remote.connector, format!("txn_log?after={after}&wait=0"));
+        let connector = &self.remote.connector;
+        let command = format!("txn_log?after={after}&wait=0");
         let ask = async |other| {
             let sent = connector.send(Method::GET, other, &command, HeaderMap::new(), AHEAD_TIMEOUT);
             let response = timeout(AHEAD_TIMEOUT, sent).await.ok()?.ok()?;
@@ -209,7 +214,9 @@ impl Servers {
     /// The identity of a server's ensemble, if it reports one.
     pub(super) fn ensemble_id(&self, url: &AdminUrl) -> Option<String> {
         let response = self.get(url, "info", self.timeout_or(TIMEOUT)).ok()?;
-        serde_json::from_reader::<_, MemberInfo>(io::BufReader::new(response.take(ERROR_BYTES_MAX))).ok()?.ensemble_id
+        let body = io::BufReader::new(response.take(ERROR_BYTES_MAX));
+        let info: MemberInfo = serde_json::from_reader(body).ok()?;
+        info.ensemble_id
     }
 
     /// Whether a server can send its log: zkd can, Apache cannot.
@@ -248,8 +255,8 @@ impl Servers {
         mut answer: AdminResponse<'a>,
         resumes: bool,
     ) -> Result<Download<'a>, AskError> {
-        let size = answer.headers.get("snapshot_size").and_then(|value| value.to_str().ok()?.parse().ok());
-        let (Some(zxid), Some(size)) = (answer.zxid("last_zxid"), size) else {
+        let size: Option<u64> = answer.headers.get("snapshot_size").and_then(|value| value.to_str().ok()?.parse().ok());
+        let Some((zxid, size)) = answer.zxid("last_zxid").zip(size) else {
             // Apache reports some errors with the status 200.
             let why = answer.error_text().unwrap_or_else(|| "the response is not a snapshot".to_owned());
             return Err(AskError::Connection { url: url.clone(), why });

@@ -55,7 +55,8 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let has_keys = !identities.is_empty();
     let location = Location::open(address)?.with_identities(identities);
     // Reading the backups can take long, and must not count as their age.
-    let (catalog, now) = (location.catalog()?, Timestamp::now());
+    let catalog = location.catalog()?;
+    let now = Timestamp::now();
     let Some(latest) = Timeline(&catalog.backups).latest() else {
         if wants_json(args.list.json)? {
             print(&args.list, &catalog, &[])?;
@@ -67,13 +68,13 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let interrupt = Interrupt::listen()?;
     let mut verified = Vec::new();
     for backup in catalog.backups.iter().filter(is_chosen) {
-        let outcome = check_files(&location, backup, &interrupt).and_then(|()| match location.check_key(backup) {
-            Ok(()) => replay(&location, backup, &interrupt).map(|()| OK),
-            Err(why) if has_keys => bail!("checksums ok; not replayed: {why}"),
-            Err(_) => Ok(NOT_REPLAYED),
-        });
+        let outcome = verify_backup(&location, backup, has_keys, &interrupt);
         interrupt.check()?;
-        verified.push((backup, Some(outcome.map_or_else(|error| format!("{error:#}"), str::to_owned))));
+        let state = match outcome {
+            Ok(state) => state.to_owned(),
+            Err(error) => format!("{error:#}"),
+        };
+        verified.push((backup, Some(state)));
     }
     let mut unreadable: Vec<_> = catalog.unreadable.iter().collect();
     unreadable.retain(|folder| args.name.as_ref().is_none_or(|name| folder.name() == name));
@@ -107,6 +108,24 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     );
     let all_are_good = unreadable.is_empty() && verified.iter().all(|(_, state)| is_good(state.as_deref()));
     Ok(if all_are_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Checks the files of a backup, and replays it if it can be decrypted. Returns its state if it passes.
+fn verify_backup(
+    location: &Location,
+    backup: &Backup,
+    has_keys: bool,
+    interrupt: &Interrupt,
+) -> anyhow::Result<&'static str> {
+    check_files(location, backup, interrupt)?;
+    if let Err(why) = location.check_key(backup) {
+        if has_keys {
+            bail!("checksums ok; not replayed: {why}");
+        }
+        return Ok(NOT_REPLAYED);
+    }
+    replay(location, backup, interrupt)?;
+    Ok(OK)
 }
 
 /// Whether a backup has passed.

@@ -148,7 +148,8 @@ pub fn find_position(disk: &dyn Disk, point: &PointInTime) -> Result<LogPosition
         PointInTime::After(zxid) => Ok(LogPosition::after(Some(*zxid))),
         PointInTime::Before(zxid) => Ok(LogPosition::after(Some(just_before(*zxid)))),
         PointInTime::Time(time_ms) => {
-            let (mut later, mut end_ms) = (None, None);
+            let mut later: Option<TxnHeader> = None;
+            let mut end_ms = None;
             let gaps = each_txn(disk, Zxid::ZERO, |entry| {
                 if entry.header.time_ms <= *time_ms {
                     end_ms = Some(entry.header.time_ms);
@@ -157,10 +158,13 @@ pub fn find_position(disk: &dyn Disk, point: &PointInTime) -> Result<LogPosition
                 later = Some(entry.header);
                 ControlFlow::Break(())
             })?;
-            if let Some(gap) = gaps.last().filter(|gap| later.is_some_and(|next| next.zxid == gap.before)) {
+            let Some(next) = later else { return Ok(LogPosition { end_ms, ..LogPosition::LATEST }) };
+            if let Some(gap) = gaps.last()
+                && gap.before == next.zxid
+            {
                 return Err(PointInTimeError::InGap(*gap));
             }
-            Ok(later.map_or(LogPosition { end_ms, ..LogPosition::LATEST }, LogPosition::before))
+            Ok(LogPosition::before(next))
         }
         PointInTime::BeforeDelete(path) => {
             let mut search = DeletionSearch::new(path);
@@ -211,14 +215,25 @@ struct DeletionRun {
 
 impl<'a> DeletionSearch<'a> {
     fn new(path: &'a str) -> Self {
-        let (by_session, ephemerals) = Default::default();
-        Self { path, by_session, by_anybody: None, ephemerals, deleted: 0, last: None, found: None }
+        Self {
+            path,
+            by_session: HashMap::new(),
+            by_anybody: None,
+            ephemerals: HashSet::new(),
+            deleted: 0,
+            last: None,
+            found: None,
+        }
     }
 
     fn next(&mut self, entry: &LogEntry<'_>) {
         match &entry.txn {
             Txn::Multi(parts) if parts.iter().any(|(_, txn)| matches!(txn, Txn::Error(_))) => {}
-            Txn::Multi(parts) => parts.iter().for_each(|(_, txn)| self.change(&entry.header, txn)),
+            Txn::Multi(parts) => {
+                for (_, txn) in parts {
+                    self.change(&entry.header, txn);
+                }
+            }
             txn => self.change(&entry.header, txn),
         }
     }
@@ -233,7 +248,9 @@ impl<'a> DeletionSearch<'a> {
                 } else {
                     self.by_anybody = None;
                 }
-                if let Some(found) = self.found.as_mut().filter(|_| create.path == self.path) {
+                if create.path == self.path
+                    && let Some(found) = &mut self.found
+                {
                     found.created_again = Some(*header);
                 }
             }
@@ -250,19 +267,30 @@ impl<'a> DeletionSearch<'a> {
     fn delete(&mut self, header: &TxnHeader, path: &str) {
         let goes_on = |run: &DeletionRun| header.time_ms.saturating_sub(run.last_ms) <= PAUSE_MAX_MS;
         let own = self.by_session.get(&header.session).copied().filter(goes_on);
-        if self.ephemerals.remove(path) && own.is_none() && path != self.path {
+        let was_ephemeral = self.ephemerals.remove(path);
+        if was_ephemeral && own.is_none() && path != self.path {
             return;
         }
         let last_ms = header.time_ms;
         let new = DeletionRun { first: *header, last_ms, deleted_before: self.deleted, earlier: self.last };
         let shared = DeletionRun { last_ms, ..self.by_anybody.filter(goes_on).unwrap_or(new) };
-        let run =
-            own.filter(|own| own.first.zxid <= shared.first.zxid).map_or(shared, |own| DeletionRun { last_ms, ..own });
-        (self.deleted, self.last, self.by_anybody) = (self.deleted + 1, Some(*header), Some(shared));
+        // The session's run reaches back as far as the earlier of the two.
+        let run = match own {
+            Some(own) if own.first.zxid <= shared.first.zxid => DeletionRun { last_ms, ..own },
+            _ => shared,
+        };
+        self.deleted += 1;
+        self.last = Some(*header);
+        self.by_anybody = Some(shared);
         self.by_session.insert(header.session, run);
         if path == self.path {
-            let (first, earlier, znodes) = (run.first, run.earlier, self.deleted - run.deleted_before);
-            self.found = Some(FoundDeletion { first, last: *header, znodes, earlier, created_again: None });
+            self.found = Some(FoundDeletion {
+                first: run.first,
+                last: *header,
+                znodes: self.deleted - run.deleted_before,
+                earlier: run.earlier,
+                created_again: None,
+            });
             self.by_session.clear();
             self.by_anybody = None;
         }

@@ -50,27 +50,31 @@ impl Replacement {
     /// Errors of the file system.
     pub fn finish(self, suffix: &str) -> io::Result<Vec<PathBuf>> {
         let Directories { data_dir, data_log_dir, .. } = &self.directories;
-        let (current, new) = (data_dir.join(VERSION_DIR), self.staging.join(VERSION_DIR));
+        let current = data_dir.join(VERSION_DIR);
+        let new = self.staging.join(VERSION_DIR);
         give_to_owner(&new, data_dir)?;
         let mut name = format!("{VERSION_DIR}.{suffix}");
         while data_dir.join(&name).exists() || data_log_dir.join(&name).exists() {
             name.push('+');
         }
         // The old files never pass through the staging directory, which is removed after an error.
-        let mut kept = vec![data_dir.join(&name)];
-        fs::rename(&new, &kept[0])?;
-        exchange(&current, &kept[0])?;
+        // The new database takes the name that the old files will have, and then the two directories are swapped.
+        let old_data = data_dir.join(&name);
+        fs::rename(&new, &old_data)?;
+        exchange(&current, &old_data)?;
+        let mut kept = vec![old_data];
         sync_dir(data_dir)?;
         // The old logs end before the new snapshot, so they do no harm until they are moved as well.
         let logs = data_log_dir.join(VERSION_DIR);
         if logs.exists() && !is_same(&logs, &current)? {
-            kept.push(data_log_dir.join(&name));
-            fs::rename(&logs, &kept[1])?;
+            let old_logs = data_log_dir.join(&name);
+            fs::rename(&logs, &old_logs)?;
+            kept.push(old_logs);
             fs::create_dir_all(&logs)?;
             give_to_owner(&logs, data_log_dir)?;
             sync_dir(data_log_dir)?;
         }
-        // Only an empty directory can be removed like this.
+        // `remove_dir` fails unless a directory is empty, so those with files stay.
         kept.retain(|dir| fs::remove_dir(dir).is_err());
         Ok(kept)
     }
@@ -131,7 +135,8 @@ mod tests {
     #[test]
     fn the_old_files_are_kept_and_an_unfinished_replacement_changes_nothing() {
         let root = tempfile::tempdir().expect("a directory");
-        let (data_dir, data_log_dir) = (root.path().join("data"), root.path().join("logs"));
+        let data_dir = root.path().join("data");
+        let data_log_dir = root.path().join("logs");
         let directories =
             Directories { data_dir: data_dir.clone(), data_log_dir: data_log_dir.clone(), autocreate: true };
         put(&RealDisk::open(&directories).expect("opens"), "snapshot.5");

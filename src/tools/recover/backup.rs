@@ -58,19 +58,21 @@ impl LatestBackup {
     /// that, because every ensemble counts through the same ones.
     pub(super) fn check_history(&self, survivor: &dyn Disk, last: Zxid, interrupt: &Interrupt) -> anyhow::Result<()> {
         let common = last.min(self.backup.manifest().log_end());
-        let why = match fingerprint(survivor, common)?.zip(self.fingerprint(common)?) {
-            Some((theirs, ours)) if theirs != ours => {
-                format!("is of another ensemble: its transaction {common} differs from the survivor's")
-            }
+        let theirs = fingerprint(survivor, common)?;
+        let ours = self.fingerprint(common)?;
+        let can_compare = theirs.is_some() && ours.is_some();
+        let is_restored_later = self.last_zxid().epoch() / RESTORE_EPOCH_STEP > last.epoch() / RESTORE_EPOCH_STEP;
+        let why = if can_compare && theirs != ours {
+            format!("is of another ensemble: its transaction {common} differs from the survivor's")
+        } else if is_restored_later {
             // A test system that was restored from this ensemble has all of its history, too.
-            _ if self.last_zxid().epoch() / RESTORE_EPOCH_STEP > last.epoch() / RESTORE_EPOCH_STEP => {
-                "is of a database that was restored or recovered after the survivor's last transaction, so it may be another \
-                 ensemble"
-                    .to_owned()
-            }
-            Some(_) => return Ok(()),
-            None if self.shares_znode(survivor, interrupt)? => return Ok(()),
-            None => "may be of another ensemble: no transaction or znode was found that it shares with the survivor".to_owned(),
+            "is of a database that was restored or recovered after the survivor's last transaction, so it may be another \
+             ensemble"
+                .to_owned()
+        } else if can_compare || self.shares_znode(survivor, interrupt)? {
+            return Ok(());
+        } else {
+            "may be of another ensemble: no transaction or znode was found that it shares with the survivor".to_owned()
         };
         bail!(
             "nothing was changed: the backup in {} {why}. Check --backup, or omit it to recover from the survivors alone. To use \
@@ -119,7 +121,9 @@ pub(super) fn load_latest(disk: &dyn Disk, interrupt: &Interrupt) -> anyhow::Res
 fn fingerprint(disk: &dyn Disk, zxid: Zxid) -> anyhow::Result<Option<String>> {
     let mut found = None;
     each_txn(disk, zxid, |entry| {
-        found = (entry.header.zxid == zxid).then(|| txn_fingerprint(&entry.header, entry.digest));
+        if entry.header.zxid == zxid {
+            found = Some(txn_fingerprint(&entry.header, entry.digest));
+        }
         ControlFlow::Break(())
     })?;
     Ok(found)

@@ -37,10 +37,13 @@ pub(super) fn next_steps(
 ) -> anyhow::Result<String> {
     const LAST: &str = "start this server, check the ensemble with zkd status --wait 60, and take a new backup";
     // Among several survivors, a bare directory may be a copy. Its path then means nothing on the other hosts.
-    let local = [newest].into_iter().chain(survivors).find(|one| one.config_file.is_some() || survivors.len() == 1);
+    let local = std::iter::once(newest).chain(survivors).find(|one| one.config_file.is_some() || survivors.len() == 1);
     let recovered = local.unwrap_or(newest);
     let data_dir = &recovered.directories.data_dir;
-    let (option, path) = recovered.config_file.as_ref().map_or(("--data-dir", data_dir), |file| ("--config", file));
+    let (option, path) = match &recovered.config_file {
+        Some(file) => ("--config", file),
+        None => ("--data-dir", data_dir),
+    };
     let path = quoted(&std::path::absolute(path)?.to_string_lossy());
     let recover = format!("sudo zkd recover {option} {path}");
     let server = if recovered.config_file.is_some() { format!(" -s {path}") } else { String::new() };
@@ -49,25 +52,27 @@ pub(super) fn next_steps(
     let protections = if args.old_protections { " --old-protections" } else { "" };
     let me = read_id(data_dir).ok().flatten();
     let others = members.into_iter().flat_map(Ensemble::servers).filter(|(sid, _)| Some(*sid) != me);
-    let commands: Vec<_> = others
-        .filter_map(|(sid, server)| Some((sid, &server.addresses.first()?.host)))
-        .map(|(sid, host)| {
-            let there = format!("{stop}; {recover} --receive {}{protections} && sudo systemctl start zkd", sid.0);
-            format!("  {}\n", Safe(&format!("{recover} --send | ssh {} {}", quoted(host), quoted(&there))))
-        })
-        .collect();
-    Ok(match (local.and(members), commands.concat()) {
-        (None, _) => format!(
+    let mut commands = String::new();
+    for (sid, server) in others {
+        let Some(address) = server.addresses.first() else { continue };
+        let there = format!("{stop}; {recover} --receive {}{protections} && sudo systemctl start zkd", sid.0);
+        let command = format!("{recover} --send | ssh {} {}", quoted(&address.host), quoted(&there));
+        commands += &format!("  {}\n", Safe(&command));
+    }
+    if local.is_none() || members.is_none() {
+        return Ok(format!(
             "give the database to any other members with --send and --receive, also to those whose directories you have copied:\n  \
              {} --send | ssh HOST 'sudo zkd recover --config FILE --receive ID{protections}'\nthen {LAST}\n",
             Safe(&recover)
-        ),
-        (_, commands) if commands.is_empty() => format!("now {LAST}\n"),
-        (_, commands) => format!(
-            "now give the database to each other member; if a host has other paths or another service, adapt its command:\n\
-             {commands}then {LAST}\n"
-        ),
-    })
+        ));
+    }
+    if commands.is_empty() {
+        return Ok(format!("now {LAST}\n"));
+    }
+    Ok(format!(
+        "now give the database to each other member; if a host has other paths or another service, adapt its command:\n\
+         {commands}then {LAST}\n"
+    ))
 }
 
 /// Writes the recovered database to standard output.
@@ -98,7 +103,8 @@ pub(super) fn send(source: &RestoreTarget, interrupt: &Interrupt) -> anyhow::Res
         header.set_size(disk.size(Dir::Snapshots, name)?);
         header.set_mode(0o600);
         header.set_mtime(jiff::Timestamp::now().as_second().unsigned_abs());
-        let (path, content) = (Path::new(VERSION_DIR).join(name), disk.open(Dir::Snapshots, name, 0)?);
+        let path = Path::new(VERSION_DIR).join(name);
+        let content = disk.open(Dir::Snapshots, name, 0)?;
         archive.append_data(&mut header, path, content).with_context(|| format!("send {name}"))?;
     }
     Ok(archive.into_inner()?.flush()?)
@@ -125,8 +131,11 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interr
     let epochs = read_history(disk).context(incomplete)?.epochs;
     // No recovery could begin with a database that is missing or cannot be read.
     let own = Survivor::find(target.clone()).ok();
-    let is_foreign =
-        own.as_ref().and_then(|own| own.epochs.ensemble_id()).zip(epochs.ensemble_id()).is_some_and(|(a, b)| a != b);
+    let own_ensemble = own.as_ref().and_then(|own| own.epochs.ensemble_id());
+    let is_foreign = match (own_ensemble, epochs.ensemble_id()) {
+        (Some(own), Some(received)) => own != received,
+        _ => false,
+    };
     let mut newest = NewestProtections::default();
     if !is_foreign {
         newest.read_servers(std::slice::from_ref(&target), interrupt);
@@ -135,8 +144,10 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interr
     newest.read_source(disk, &database);
     let end = last_txn_at(database.last_zxid(), &epochs);
     ensure!(end < database.last_zxid(), incomplete);
-    if let Some(own) = own.filter(|_| !args.yes) {
-        refuse_loss(&own, is_foreign, end)?;
+    if !args.yes
+        && let Some(own) = &own
+    {
+        refuse_loss(own, is_foreign, end)?;
     }
     let unwritten = || format!("write the new database below {}", data_dir.display());
     let (kept, changes) = newest.compare(&database, Kinship::SameEnsemble, !args.old_protections);
@@ -159,7 +170,8 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interr
 
 /// Fails if a member has transactions that a recovered database lacks, which ends with `end`.
 fn refuse_loss(member: &Survivor, is_foreign: bool, end: Zxid) -> anyhow::Result<()> {
-    let (data_dir, last) = (member.data_dir().display(), member.history.1);
+    let data_dir = member.data_dir().display();
+    let last = member.last_txn;
     ensure!(
         !is_foreign,
         "nothing was changed: {data_dir} has the data of another ensemble. Check the host. To replace them, add --yes"
@@ -195,8 +207,12 @@ fn unpack(disk: &dyn Disk, interrupt: &Interrupt) -> anyhow::Result<()> {
 
 fn read_id(data_dir: &Path) -> anyhow::Result<Option<Sid>> {
     let file = data_dir.join("myid");
-    let id = file.is_file().then(|| anyhow::Ok(Sid(parse_myid(&read_text(&file)?)?)));
-    id.transpose().with_context(|| format!("read {}", file.display()))
+    if !file.is_file() {
+        return Ok(None);
+    }
+    let read = || anyhow::Ok(Sid(parse_myid(&read_text(&file)?)?));
+    let id = read().with_context(|| format!("read {}", file.display()))?;
+    Ok(Some(id))
 }
 
 fn write_id(data_dir: &Path, id: Sid) -> io::Result<()> {

@@ -106,7 +106,9 @@ mod tests {
 
     #[test]
     fn the_operator_decides_and_otherwise_the_last_reconfiguration() {
-        let (first, later, zxid) = (0x1_0000_0000, 0x1_0000_0005, Zxid::new(0x2_0000, 0));
+        let first = 0x1_0000_0000;
+        let later = 0x1_0000_0005;
+        let zxid = Zxid::new(0x2_0000, 0);
         let one = |id: i64, version: i64| Ensemble::parse(&format!("server.{id}=h:1:2\nversion={version:x}")).unwrap();
         let chosen = |named, configured: Option<i64>, in_data| {
             let configured = configured.map(|version| one(1, version));

@@ -27,7 +27,7 @@ use zkd_core::database::storage::log_files::list_logs;
 use zkd_core::database::storage::read_until::each_txn;
 use zkd_core::database::storage::snapshot_files::list_snapshots;
 use zkd_core::operations::new_database::zxid_after_restore;
-use zkd_core::replication::zab::{EnsembleRecord, EpochHistory, EpochStart};
+use zkd_core::replication::zab::{EnsembleRecord, EpochHistory};
 use zkd_core::wire::ids::{Epoch, Sid, Zxid};
 use zkd_io::disk::{Directories, ReadOnlyDisk};
 use zkd_io::terminal::interrupt::Interrupt;
@@ -39,7 +39,9 @@ use self::backup::{LatestBackup, load_latest};
 use self::members::{describe, parse_members, recovered_members, refuse_secure_port, warn_of_left_out};
 use super::backup::key_args::IdentityArgs;
 use super::backup::store::Location;
-use super::restore::{Existing, NewestProtections, RestoreTarget, TargetArgs, members_in, read_history, write_to_all};
+use super::restore::{
+    Existing, NewestProtections, RestoreTarget, SideFiles, TargetArgs, members_in, read_history, write_to_all,
+};
 use crate::offline::zoned_time;
 
 /// Arguments of `zkd recover`.
@@ -85,8 +87,10 @@ pub struct RecoverArgs {
 /// The state of one surviving data directory.
 struct Survivor {
     target: RestoreTarget,
-    /// The member's current epoch and last txn. The greater pair is newer, as in leader election. An earlier recovery makes it no newer.
-    history: (Epoch, Zxid),
+    /// The member's current epoch. An earlier recovery does not raise it.
+    joined: Epoch,
+    /// Its last txn. An earlier recovery does not advance it.
+    last_txn: Zxid,
     /// The zxid of its database. After a recovery, that is no txn's.
     zxid: Zxid,
     last_time_ms: Option<i64>,
@@ -105,10 +109,12 @@ impl Survivor {
         let disk = ReadOnlyDisk::open(&Directories { autocreate: false, ..target.directories.clone() })?;
         let newest_snapshot = list_snapshots(&disk)?.first().map(|file| file.zxid);
         let newest_snapshot = newest_snapshot.context("there is no snapshot")?;
-        let (mut last, mut last_time_ms) = (newest_snapshot, None);
+        let mut last = newest_snapshot;
+        let mut last_time_ms = None;
         // If no txn follows the snapshot, the snapshot's last txn provides the time.
         each_txn(&disk, newest_snapshot, |entry| {
-            (last, last_time_ms) = (entry.header.zxid.max(last), Some(entry.header.time_ms));
+            last = last.max(entry.header.zxid);
+            last_time_ms = Some(entry.header.time_ms);
             std::ops::ControlFlow::Continue(())
         })?;
         let joined = read_epoch(&disk, EpochFile::Current)?.unwrap_or_default().max(last.epoch());
@@ -127,7 +133,8 @@ impl Survivor {
         let logged = logged.map_or(Zxid::ZERO, |last| last.zxid);
         Ok(Self {
             target,
-            history: (joined, end),
+            joined,
+            last_txn: end,
             zxid: last,
             last_time_ms,
             known: last_txn_at(logged.max(read_committed_zxid(&disk)?), &epochs),
@@ -140,8 +147,7 @@ impl Survivor {
 
     /// Whether a backup that ends with this zxid has txns that the member lacks. The beginning of an epoch is no txn.
     fn lacks(&self, zxid: Zxid) -> bool {
-        let (joined, last) = self.history;
-        zxid > last && (zxid.counter() != 0 || zxid.epoch() > joined || self.missing_log.is_some())
+        zxid > self.last_txn && (zxid.counter() != 0 || zxid.epoch() > self.joined || self.missing_log.is_some())
     }
 
     /// If the member has served since a recovery or restore that left out this txn: the last txn which that one kept. A database
@@ -149,7 +155,7 @@ impl Survivor {
     fn parted_before(&self, zxid: Zxid) -> Option<Zxid> {
         let next = self.epochs.starts().iter().find(|start| start.epoch > zxid.epoch())?;
         let is_left_out = is_epoch_of_restore(next.epoch) && next.after < zxid && zxid.counter() != 0;
-        (is_left_out && zxid < self.history.1).then_some(next.after)
+        (is_left_out && zxid < self.last_txn).then_some(next.after)
     }
 
     fn data_dir(&self) -> &Path {
@@ -157,7 +163,8 @@ impl Survivor {
     }
 
     fn describe(&self) -> String {
-        let (joined, last) = self.history;
+        let joined = self.joined;
+        let last = self.last_txn;
         let time = self.last_time_ms.map(|time| format!(" of {}", zoned_time(time))).unwrap_or_default();
         let missing_log = self.missing_log.as_ref().map_or_else(String::new, |missing| {
             format!(
@@ -174,10 +181,13 @@ const fn is_recovered(zxid: Zxid) -> bool {
 
 /// The last txn in a database with this zxid, as far as its epochs tell it. A recovery advances the zxid, but adds no txn.
 fn last_txn_at(zxid: Zxid, epochs: &EpochHistory) -> Zxid {
-    let before = |zxid: Zxid, start: &EpochStart| {
-        if is_recovered(zxid) && start.epoch == zxid.epoch() { start.after } else { zxid }
-    };
-    epochs.starts().iter().rev().fold(zxid, before)
+    let mut last = zxid;
+    for start in epochs.starts().iter().rev() {
+        if is_recovered(last) && start.epoch == last.epoch() {
+            last = start.after;
+        }
+    }
+    last
 }
 
 pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
@@ -196,7 +206,11 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     let named = parse_members(&args.members)?;
     let mut survivors = Vec::new();
     for target in args.survivors.targets()? {
-        named.as_ref().zip(target.secure_port).map_or(Ok(()), |(named, port)| refuse_secure_port(named, port))?;
+        if let Some(named) = &named
+            && let Some(port) = target.secure_port
+        {
+            refuse_secure_port(named, port)?;
+        }
         let data_dir = target.directories.data_dir.clone();
         let unusable = || {
             let data_dir = data_dir.display();
@@ -206,8 +220,11 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         };
         survivors.push(Survivor::find(target).with_context(unusable)?);
     }
-    survivors.iter().for_each(|survivor| print_text(&survivor.describe()));
-    let Some(newest) = survivors.iter().max_by_key(|survivor| survivor.history) else {
+    for survivor in &survivors {
+        print_text(&survivor.describe());
+    }
+    // As in leader election, the epoch decides first, and then the last txn.
+    let Some(newest) = survivors.iter().max_by_key(|survivor| (survivor.joined, survivor.last_txn)) else {
         bail!("specify the directories of the surviving members")
     };
     let disk = ReadOnlyDisk::open(&newest.target.directories)?;
@@ -232,7 +249,7 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     let mut database = load_latest(source, &interrupt)?;
     let last_epoch = database.last_zxid().epoch();
     let mut history = read_history(&disk)?;
-    if backup.is_some() && last_epoch > newest.history.0 {
+    if backup.is_some() && last_epoch > newest.joined {
         // The survivor does not know where the epochs of a backup began if it has missed them. Only its identity is certain.
         let first = history.epochs.starts().iter().find(|start| start.mark != 0);
         history.epochs.truncate(first.map_or(-1, |first| first.epoch));
@@ -243,7 +260,7 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         history.epochs.truncate(start.epoch - 1);
     }
     let epoch =
-        survivors.iter().map(|survivor| survivor.newest_epoch.max(survivor.history.0)).fold(last_epoch, Epoch::max);
+        survivors.iter().map(|survivor| survivor.newest_epoch.max(survivor.joined)).fold(last_epoch, Epoch::max);
     let zxid = zxid_after_restore(Zxid::new(epoch, 0)).context("this history has used up all epochs")?;
     let targets: Vec<_> = survivors.iter().map(|survivor| survivor.target.clone()).collect();
     let in_data = members_in(&database);
@@ -272,7 +289,8 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::FAILURE);
     }
     let next_steps = hand_out::next_steps(&newest.target, &targets, members.as_ref(), args)?;
-    let kept = write_to_all(&targets, &mut database, zxid, members, (&history, Some(end), protections), &interrupt)?;
+    let side_files = SideFiles { history, committed: Some(end), protections };
+    let kept = write_to_all(&targets, &mut database, zxid, members, side_files, &interrupt)?;
     for old in kept {
         print_text(&format!("the old files are in {}\n", old.display()));
     }
@@ -288,7 +306,8 @@ fn left_out_earlier(
     survivors: &[Survivor],
 ) -> anyhow::Result<String> {
     let describe = |place: &str, last: Zxid| {
-        let (kept, data_dir) = (newest.parted_before(last)?, newest.data_dir().display());
+        let kept = newest.parted_before(last)?;
+        let data_dir = newest.data_dir().display();
         Some(format!(
             "{place} has transactions up to {last}, but {data_dir} was recovered or restored without those after {kept}, and has \
              served since"
@@ -300,7 +319,7 @@ fn left_out_earlier(
              backup, run zkd restore with --force on every member"
         );
     }
-    let members = survivors.iter().map(|other| (other.data_dir().display().to_string(), other.history.1));
+    let members = survivors.iter().map(|other| (other.data_dir().display().to_string(), other.last_txn));
     let others = members.chain(backup.into_iter().flat_map(|backup| backup.ends.clone()));
     let conflicts = others.filter_map(|(place, last)| describe(&place, last));
     Ok(conflicts
@@ -310,7 +329,7 @@ fn left_out_earlier(
 
 /// Describes which database is kept and what may be missing from it.
 fn what_is_kept(newest: &Survivor, backup: Option<&LatestBackup>, survivors: &[Survivor]) -> String {
-    let last = backup.map_or(newest.history.1, LatestBackup::last_zxid);
+    let last = backup.map_or(newest.last_txn, LatestBackup::last_zxid);
     let source = backup.map_or_else(|| newest.data_dir().display().to_string(), |backup| backup.address.clone());
     let known = survivors.iter().map(|survivor| survivor.known).max().unwrap_or_default();
     let missing = if known > last {
@@ -328,7 +347,10 @@ fn what_is_kept(newest: &Survivor, backup: Option<&LatestBackup>, survivors: &[S
 /// Points to a backup that has, or may have, more than the database that is kept.
 fn backup_advice(newest: &Survivor, used: Option<&LatestBackup>, survivors: &[Survivor], has_option: bool) -> String {
     let reported = survivors.iter().filter_map(|survivor| survivor.reported).max_by_key(|end| end.zxid);
-    let is_further = |end: &BackupEnd| used.map_or_else(|| newest.lacks(end.zxid), |used| end.zxid > used.last_zxid());
+    let is_further = |end: &BackupEnd| match used {
+        Some(used) => end.zxid > used.last_zxid(),
+        None => newest.lacks(end.zxid),
+    };
     match reported.filter(is_further) {
         Some(BackupEnd { time_ms, zxid, .. }) => format!(
             "zkd backup has reported a backup up to transaction {zxid} ({}), which is newer: to use it, specify its location \

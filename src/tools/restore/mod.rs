@@ -19,8 +19,8 @@ use anyhow::{Context, anyhow, bail};
 use clap::Args;
 pub(crate) use protections::NewestProtections;
 pub(crate) use target::{
-    Existing, RestoreTarget, TargetArgs, begin_replacement, members_in, put_in_place, read_history, refuse_existing,
-    write_to_all,
+    Existing, RestoreTarget, SideFiles, TargetArgs, begin_replacement, members_in, put_in_place, read_history,
+    refuse_existing, write_to_all,
 };
 use zkd_core::database::auth::Kinship;
 use zkd_core::database::pipeline::Database;
@@ -73,20 +73,22 @@ pub struct RestoreArgs {
 pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     keep_files_private();
     let interrupt = Interrupt::listen()?;
-    let targets = args.target.targets()?.into_iter();
-    let targets =
-        targets.map(|target| Existing::in_directories(&target.directories).map(|existing| (target, existing)));
-    let targets: Vec<_> = targets.collect::<anyhow::Result<_>>()?;
+    let mut targets = Vec::new();
+    for target in args.target.targets()? {
+        let existing = Existing::in_directories(&target.directories)?;
+        targets.push((target, existing));
+    }
     if !args.force && !args.dry_run {
         refuse_existing(&targets)?;
     }
     let point = args.point.point();
-    match args.source.absent_log().filter(|_| point == PointInTime::Latest) {
-        Some(absent @ AbsentLog::Lost(_)) => {
-            bail!("nothing was changed: {absent}. If the log is gone for good, give that option the source directory")
+    if let Some(absent) = args.source.absent_log()
+        && point == PointInTime::Latest
+    {
+        if matches!(absent, AbsentLog::Lost(_)) {
+            bail!("nothing was changed: {absent}. If the log is gone for good, give that option the source directory");
         }
-        Some(absent) => print_error_line(format!("zkd: warning: {absent}")),
-        None => {}
+        print_error_line(format!("zkd: warning: {absent}"));
     }
     let source = args.source.open_at(&point)?;
     let disk = watch_disk(&*source, "reading", &interrupt);
@@ -112,16 +114,19 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     let (protections, changes) = newest.compare(&database, Kinship::Unknown { target_epoch }, !args.old_protections);
     print_text(&changes);
     // Clients may have seen everything that the whole source or the directories have.
-    let unreadable = args.source.catalog.get().into_iter().flat_map(|catalog| &catalog.unreadable);
-    let epoch = existing
-        .iter()
-        .map(|existing| existing.epoch_seen_before(read.last_zxid))
-        .chain([Existing::of(&*args.source.open_names()?)?.epoch, read.last_zxid.epoch()])
-        .chain(unreadable.map(|folder| folder.zxid().epoch()))
-        .max()
-        .unwrap_or_default();
+    let source_epoch = Existing::of(&*args.source.open_names()?)?.epoch;
+    let mut epoch = source_epoch.max(read.last_zxid.epoch());
+    for existing in &existing {
+        epoch = epoch.max(existing.epoch_seen_before(read.last_zxid));
+    }
+    if let Some(catalog) = args.source.catalog.get() {
+        for folder in &catalog.unreadable {
+            epoch = epoch.max(folder.zxid().epoch());
+        }
+    }
     let zxid = zxid_after_restore(Zxid::new(epoch, 0)).context("this history has used up all epochs")?;
-    let command = restored.command(args, existing.iter().any(|existing| existing.files > 0));
+    let needs_force = existing.iter().any(|existing| existing.files > 0);
+    let command = restored.command(args, needs_force);
     if args.dry_run {
         for target in &targets {
             print_text(&format!("would be written to {}\n", target.directories.data_dir.join(VERSION_DIR).display()));
@@ -133,14 +138,8 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     let members = targets.iter().find_map(|target| target.members.clone()).or_else(|| members_in(&database));
     let members = members.map(|members| Ensemble::new(0, members.servers().map(|(_, server)| server.clone())));
     let has_other_members = members.as_ref().is_some_and(|members| members.servers().count() > targets.len());
-    let kept = write_to_all(
-        &targets,
-        &mut database,
-        zxid,
-        members,
-        (&EnsembleRecord::default(), None, protections),
-        &interrupt,
-    )?;
+    let side_files = SideFiles { history: EnsembleRecord::default(), committed: None, protections };
+    let kept = write_to_all(&targets, &mut database, zxid, members, side_files, &interrupt)?;
     for target in &targets {
         print_text(&format!("written to {}\n", target.directories.data_dir.join(VERSION_DIR).display()));
     }

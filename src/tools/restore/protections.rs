@@ -35,7 +35,8 @@ fn quotas_of(database: &Database) -> BTreeMap<String, String> {
 }
 
 fn read_copy(disk: &dyn Disk) -> Option<SavedSettings> {
-    SavedSettings::parse(&read_if_exists(disk, Dir::Snapshots, SavedSettings::FILE).ok()??)
+    let Ok(Some(content)) = read_if_exists(disk, Dir::Snapshots, SavedSettings::FILE) else { return None };
+    SavedSettings::parse(&content)
 }
 
 fn open_all(targets: &[RestoreTarget]) -> Vec<(String, ReadOnlyDisk)> {
@@ -75,7 +76,9 @@ impl NewestProtections {
     /// Looks at the copies that these servers have saved.
     pub(crate) fn read_copies(&mut self, targets: &[RestoreTarget]) {
         for (place, disk) in open_all(targets) {
-            self.targets.extend(FoundSettings::new(read_copy(&disk), None).map(|found| (place, found)));
+            if let Some(found) = FoundSettings::new(read_copy(&disk), None) {
+                self.targets.push((place, found));
+            }
         }
     }
 
@@ -109,12 +112,12 @@ impl NewestProtections {
         let result = file.as_ref().unwrap_or(restored).resolved();
 
         let mut lines = Vec::new();
-        let origin = match choice.staying() {
-            _ if !keeps => "the protections go back with the data",
-            Some(_) => "the protections stay as they are on the target",
-            None => {
-                "the protections are the newest of the source; repeat any later revocation or change of the password"
-            }
+        let origin = if !keeps {
+            "the protections go back with the data"
+        } else if choice.staying().is_some() {
+            "the protections stay as they are on the target"
+        } else {
+            "the protections are the newest of the source; repeat any later revocation or change of the password"
         };
         if target.is_some() || !source.settings.values.is_empty() {
             lines.push(origin.to_owned());

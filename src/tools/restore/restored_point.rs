@@ -30,9 +30,11 @@ impl RestoredPoint {
     pub(super) fn find(args: &RestoreArgs, disk: &dyn Disk, zxid: Zxid) -> anyhow::Result<Self> {
         let asked = args.point.point();
         let mut time_ms = None;
-        // A damaged log that the database did not need only costs the time.
+        // If a log that the database did not need is damaged, only the time of the txn stays unknown.
         let _gaps = each_txn(disk, zxid, |entry| {
-            time_ms = (entry.header.zxid == zxid).then_some(entry.header.time_ms);
+            if entry.header.zxid == zxid {
+                time_ms = Some(entry.header.time_ms);
+            }
             ControlFlow::Break(())
         });
         let by_zxid = PointInTime::After(zxid);

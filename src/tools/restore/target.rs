@@ -73,7 +73,7 @@ impl TargetArgs {
                 directories,
                 config_file: Some(file.clone()),
                 members,
-                secure_port: config.tls.client_port.filter(|_| !config.tls.is_port_from_entry),
+                secure_port: if config.tls.is_port_from_entry { None } else { config.tls.client_port },
                 is_template: config.quorum.bootstraps_once && config.members.version == 0,
             })
         });
@@ -107,10 +107,13 @@ impl Existing {
         let logged = read_last_logged(disk)?.last.map(|last| last.zxid);
         let epoch = zxids.iter().copied().chain(logged).map(Zxid::epoch).chain(epochs.into_iter().flatten()).max();
         let epoch = epoch.unwrap_or_default().max(0);
-        let is_unused =
-            is_epoch_of_restore(epoch) && zxids == [Zxid::new(epoch, 0)] && logged <= Some(Zxid::new(epoch, 0));
-        let history = is_unused.then(|| read_history(disk).ok()).flatten();
-        let unused_restore = history.and_then(|history| Some(history.epochs.starts().last()?.after));
+        let epoch_start = Zxid::new(epoch, 0);
+        let is_unused = is_epoch_of_restore(epoch) && zxids == [epoch_start] && logged <= Some(epoch_start);
+        let unused_restore = if is_unused && let Ok(history) = read_history(disk) {
+            history.epochs.starts().last().map(|start| start.after)
+        } else {
+            None
+        };
         Ok(Self { files: zxids.len(), epoch, unused_restore })
     }
 
@@ -120,7 +123,7 @@ impl Existing {
         if self.unused_restore == Some(last) { self.epoch - 2 * RESTORE_EPOCH_STEP } else { self.epoch }
     }
 
-    /// The same for directories that may not exist.
+    /// Like [`of`](Self::of), for directories that may not exist.
     pub(crate) fn in_directories(directories: &Directories) -> anyhow::Result<Self> {
         let Directories { data_dir, data_log_dir, .. } = directories;
         let exists = |dir: &Path| dir.join(VERSION_DIR).is_dir();
@@ -140,16 +143,25 @@ impl Existing {
     }
 }
 
+/// What is written beside a new database.
+pub(crate) struct SideFiles {
+    pub(crate) history: EnsembleRecord,
+    /// The servers follow no leader whose history lacks this txn.
+    pub(crate) committed: Option<Zxid>,
+    pub(crate) protections: Option<SavedSettings>,
+}
+
 /// Writes a database into the directories of all `targets`, and returns the directories that hold their old files. No database is
-/// put in place until all have been written. With `committed`, they follow no leader whose history lacks that txn.
+/// put in place until all have been written.
 pub(crate) fn write_to_all(
     targets: &[RestoreTarget],
     database: &mut Database,
     zxid: Zxid,
     members: Option<Ensemble>,
-    (history, committed, protections): (&EnsembleRecord, Option<Zxid>, Option<SavedSettings>),
+    side_files: SideFiles,
     interrupt: &Interrupt,
 ) -> anyhow::Result<Vec<PathBuf>> {
+    let SideFiles { history, committed, protections } = side_files;
     let (text, version) = members.map(|members| (members.text(), members.version())).unwrap_or_default();
     database.publish_config(&text, version, WallTime::UNIX_EPOCH);
     let protections = protections.as_ref().map(SavedSettings::text);
@@ -161,14 +173,19 @@ pub(crate) fn write_to_all(
             progress.add(bytes);
             interrupt.check().map_err(io::Error::other)
         };
-        let save = |file: &String| {
-            replacement.disk().replace(Dir::Snapshots, SavedSettings::FILE, &mut |out| out.write_all(file.as_bytes()))
+        let disk = replacement.disk();
+        let mut write = || -> io::Result<()> {
+            write_new_database(disk, database, zxid, history.clone(), &mut step)?;
+            if let Some(committed) = committed {
+                write_committed_zxid(disk, committed)?;
+            }
+            keep_last_backup(directories, disk)?;
+            if let Some(file) = &protections {
+                disk.replace(Dir::Snapshots, SavedSettings::FILE, &mut |out| out.write_all(file.as_bytes()))?;
+            }
+            Ok(())
         };
-        write_new_database(replacement.disk(), database, zxid, history.clone(), &mut step)
-            .and_then(|()| committed.map_or(Ok(()), |zxid| write_committed_zxid(replacement.disk(), zxid)))
-            .and_then(|()| keep_last_backup(directories, replacement.disk()))
-            .and_then(|()| protections.as_ref().map(save).transpose())
-            .with_context(|| format!("write the new database below {}", directories.data_dir.display()))?;
+        write().with_context(|| format!("write the new database below {}", directories.data_dir.display()))?;
         written.push(replacement);
     }
     drop(progress);
@@ -176,7 +193,7 @@ pub(crate) fn write_to_all(
     put_in_place(written, targets)
 }
 
-/// Otherwise nobody would be told if the backup job does not come back after the incident.
+/// Copies the record of the last backup. Without it, nobody would be told if the backup job does not come back after the incident.
 fn keep_last_backup(old: &Directories, new: &dyn Disk) -> io::Result<()> {
     let old = ReadOnlyDisk::open(&Directories { autocreate: false, ..old.clone() });
     let Some(end) = old.ok().and_then(|disk| BackupEnd::read(&disk)) else { return Ok(()) };
@@ -210,7 +227,9 @@ pub(crate) fn put_in_place(written: Vec<Replacement>, targets: &[RestoreTarget])
 
 /// The members in `/zookeeper/config`.
 pub(crate) fn members_in(database: &Database) -> Option<Ensemble> {
-    Ensemble::parse(std::str::from_utf8(database.tree().find(CONFIG)?.data()?).ok()?).ok()
+    let znode = database.tree().find(CONFIG)?;
+    let text = std::str::from_utf8(znode.data()?).ok()?;
+    Ensemble::parse(text).ok()
 }
 
 /// Refuses directories with a database, unless the user has asked to replace it.

@@ -29,7 +29,8 @@ impl Track {
         let mut track = Self::default();
         for pair in text.split([',', ';']).filter(|pair| !pair.is_empty()) {
             let mut parts = pair.split('=');
-            let (key, value) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+            let key = parts.next().unwrap_or_default();
+            let value = parts.next().unwrap_or_default();
             let value = if value.is_empty() { Ok(-1) } else { value.parse() };
             track.0.insert(
                 key.to_owned(),
@@ -37,6 +38,12 @@ impl Track {
             );
         }
         Ok(track)
+    }
+
+    /// Reads the znode at `path`.
+    fn read(client: &Client, path: &str) -> Result<Self, CommandError> {
+        let data = client.get_data(path, Watch::No).wait()?.0;
+        Self::parse(data.as_deref())
     }
 
     /// The value of a key; -1 if it is not set.
@@ -147,19 +154,28 @@ fn write(client: &Client, path: &str, wanted: &Track) -> Result<(), CommandError
             }
         }
     }
-    let (limits, stats) = (limits_of(path), stats_of(path));
-    if client.exists(&limits, Watch::No).wait()?.is_none() {
-        create(&limits, Some(wanted.to_string().as_bytes()))?;
+    let limits_path = limits_of(path);
+    let stats_path = stats_of(path);
+    if client.exists(&limits_path, Watch::No).wait()?.is_none() {
+        create(&limits_path, Some(wanted.to_string().as_bytes()))?;
         let nothing = Track([(COUNT.to_owned(), 0), (BYTES.to_owned(), 0)].into());
-        create(&stats, Some(nothing.to_string().as_bytes()))?;
-        let limits = Track::parse(client.get_data(&limits, Watch::No).wait()?.0.as_deref())?;
-        warn(&limits, &Track::parse(client.get_data(&stats, Watch::No).wait()?.0.as_deref())?);
+        create(&stats_path, Some(nothing.to_string().as_bytes()))?;
+        let limits = Track::read(client, &limits_path)?;
+        // The server has counted the usage by now.
+        let stats = Track::read(client, &stats_path)?;
+        warn(&limits, &stats);
         return Ok(());
     }
-    let mut now = Track::parse(client.get_data(&limits, Watch::No).wait()?.0.as_deref())?;
-    now.0.extend(wanted.0.iter().filter(|(_, value)| **value > -1).map(|(key, value)| (key.clone(), *value)));
-    warn(&now, &Track::parse(client.get_data(&stats, Watch::No).wait()?.0.as_deref())?);
-    client.set_data(&limits, Some(now.to_string().as_bytes()), -1).wait()?;
+    let mut limits = Track::read(client, &limits_path)?;
+    for (key, value) in &wanted.0 {
+        // A limit that the command does not name is -1 here, and keeps its stored value.
+        if *value > -1 {
+            limits.0.insert(key.clone(), *value);
+        }
+    }
+    let stats = Track::read(client, &stats_path)?;
+    warn(&limits, &stats);
+    client.set_data(&limits_path, Some(limits.to_string().as_bytes()), -1).wait()?;
     Ok(())
 }
 
@@ -179,8 +195,9 @@ pub(super) fn list(shell: &mut Shell, command: &ParsedCommand) -> Result<(), Com
     print_error_line(format!("absolute path is {}", limits_of(path)));
     let client = shell.client()?;
     let both = || {
-        let read = |path: &str| Track::parse(client.get_data(path, Watch::No).wait()?.0.as_deref());
-        Ok((read(&limits_of(path))?, read(&stats_of(path))?))
+        let limits = Track::read(client, &limits_of(path))?;
+        let stats = Track::read(client, &stats_of(path))?;
+        Ok((limits, stats))
     };
     match both() {
         Ok((limits, stats)) => {
@@ -214,7 +231,7 @@ fn remove(client: &Client, path: &str, command: &ParsedCommand) -> Result<(), Co
         print_line(format!("Quota does not exist for {path}"));
         return Ok(());
     }
-    let mut now = Track::parse(client.get_data(&limits, Watch::No).wait()?.0.as_deref())?;
+    let mut now = Track::read(client, &limits)?;
     let chosen: Vec<_> = LIMIT_OPTIONS.iter().filter(|(option, _)| command.has(option)).collect();
     if !chosen.is_empty() {
         now.0.extend(chosen.iter().map(|(_, key)| ((*key).to_owned(), -1)));

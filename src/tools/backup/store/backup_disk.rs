@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind, Read, Write};
 
 use parking_lot::Mutex;
 use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::wire::ids::Zxid;
 
 use super::backup::Backup;
 use super::expansion::MeasuredSnapshot;
@@ -37,7 +38,8 @@ impl BackupDisk {
     /// so that no txn appears twice. Backups from an earlier history with higher zxids are omitted.
     pub(super) fn new(objects: &Objects, backups: &[Backup]) -> Self {
         let mut files = Vec::new();
-        let mut end = None;
+        // The zxid of the oldest snapshot so far, at which the log of the next older backup has to end.
+        let mut end: Option<Zxid> = None;
         for backup in backups {
             if end.is_some_and(|end| backup.manifest().snapshot().first_zxid >= end) {
                 continue;
@@ -48,11 +50,15 @@ impl BackupDisk {
                 folder: backup.name().to_owned(),
                 part: part.clone(),
             };
-            let (snapshot, log) = (backup.manifest().snapshot(), backup.manifest().log());
+            let snapshot = backup.manifest().snapshot();
+            let log = backup.manifest().log();
             files.push(file(Dir::Snapshots, snapshot.decrypted_name(), snapshot));
-            let is_before_next = |part: &&BackupPart| end.is_none_or(|end| part.last_zxid <= end);
-            let named = log.iter().filter(is_before_next).filter_map(|part| Some((part.log_name()?, part)));
-            files.extend(named.map(|(name, part)| file(Dir::Logs, name, part)));
+            for part in log {
+                let is_before_next = end.is_none_or(|end| part.last_zxid <= end);
+                if is_before_next && let Some(name) = part.log_name() {
+                    files.push(file(Dir::Logs, name, part));
+                }
+            }
             end = Some(snapshot.first_zxid);
         }
         let missing_key = |backup: &Backup| {

@@ -21,6 +21,16 @@ use super::location::BackupError;
 use super::timeline::{Period, Timeline};
 use crate::offline::{LogPosition, PAUSE_MAX_MS, PointInTime, PointInTimeError, find_position, zoned_time};
 
+/// Where a point in time lies among the backups.
+struct Coverage<'a> {
+    /// The backups that have it, the newest first.
+    found: Vec<&'a Backup>,
+    /// It is before all backups.
+    is_early: bool,
+    /// It is after the end of the latest backup.
+    is_late: bool,
+}
+
 impl Catalog {
     /// The backup from which to restore the database at a point in time.
     ///
@@ -83,7 +93,9 @@ impl Catalog {
         if backups.is_empty() {
             return Err(missing_keys.next().map_or_else(|| self.no_backup(), BackupError::from));
         }
-        missing_keys.for_each(|why| print_error_line(format!("zkd: one backup is left out: {why}")));
+        for why in missing_keys {
+            print_error_line(format!("zkd: one backup is left out: {why}"));
+        }
         Ok(BackupDisk::new(&self.location.objects, &backups))
     }
 
@@ -102,10 +114,12 @@ impl Catalog {
         let all = &self.backups;
         let timeline = Timeline(all);
         let latest = timeline.latest().ok_or_else(|| self.no_backup())?;
-        let at_zxid = |zxid: Zxid| {
-            (timeline.at_zxid(zxid), all.iter().all(|backup| zxid < backup.first_zxid()), zxid > latest.last_zxid())
+        let at_zxid = |zxid: Zxid| Coverage {
+            found: timeline.at_zxid(zxid),
+            is_early: all.iter().all(|backup| zxid < backup.first_zxid()),
+            is_late: zxid > latest.last_zxid(),
         };
-        let (what, (found, is_early, is_late)) = match point {
+        let (what, coverage) = match point {
             PointInTime::Latest => {
                 self.refuse_newer_unreadable(latest)?;
                 return Ok(vec![latest.clone()]);
@@ -121,17 +135,19 @@ impl Catalog {
             PointInTime::Time(time_ms) => {
                 let is_early = all.iter().all(|backup| *time_ms < backup.first_time().as_millisecond());
                 let is_late = *time_ms > latest.complete_until().as_millisecond();
-                (zoned_time(*time_ms), (timeline.at_time(*time_ms), is_early, is_late))
+                (zoned_time(*time_ms), Coverage { found: timeline.at_time(*time_ms), is_early, is_late })
             }
         };
-        let Some((newest, others)) = found.split_first() else {
-            if is_late {
+        let Some((newest, others)) = coverage.found.split_first() else {
+            if coverage.is_late {
                 self.refuse_newer_unreadable(latest)?;
             }
-            let why = match (is_early, is_late) {
-                (true, _) => "is before the oldest backup",
-                (_, true) => "is after the end of the backups; if the servers still have it, run zkd backup again",
-                _ => "is in a gap between two backups, where transactions may be missing",
+            let why = if coverage.is_early {
+                "is before the oldest backup"
+            } else if coverage.is_late {
+                "is after the end of the backups; if the servers still have it, run zkd backup again"
+            } else {
+                "is in a gap between two backups, where transactions may be missing"
             };
             return Err(BackupError::NotCovered { why: format!("{what} {why}"), available: timeline.available() });
         };
@@ -178,8 +194,10 @@ impl Catalog {
         let mut why =
             format!("the last deletion of {} may be in the gap {gap}, or after the end of the backups", Safe(path));
         for older in timeline.0.iter().filter(|backup| !chain.contains(backup)) {
-            if let Some(first) = self.find_deletion(std::slice::from_ref(older), path)?.and_then(|found| found.next) {
-                let (zxid, time) = (first.zxid, zoned_time(first.time_ms));
+            let Some(found) = self.find_deletion(std::slice::from_ref(older), path)? else { continue };
+            if let Some(first) = found.next {
+                let zxid = first.zxid;
+                let time = zoned_time(first.time_ms);
                 why += &format!("; to undo the earlier deletion at {time}, use --before {zxid}");
                 break;
             }
@@ -189,10 +207,8 @@ impl Catalog {
 
     fn find_deletion(&self, backups: &[Backup], path: &str) -> Result<Option<LogPosition>, BackupError> {
         backups.iter().try_for_each(|backup| self.location.check_key(backup))?;
-        match find_position(
-            &BackupDisk::new(&self.location.objects, backups),
-            &PointInTime::BeforeDelete(path.to_owned()),
-        ) {
+        let disk = BackupDisk::new(&self.location.objects, backups);
+        match find_position(&disk, &PointInTime::BeforeDelete(path.to_owned())) {
             Err(PointInTimeError::NotDeleted(_)) => Ok(None),
             other => Ok(Some(other?)),
         }
@@ -209,8 +225,14 @@ impl Catalog {
     ) -> Result<(), BackupError> {
         let Some(first) = found.next else { return Ok(()) };
         // A snapshot has no times of deletions. Those before a gap that began long ago are too old.
-        let is_long_ago = |gap: &Period| gap.from.0.as_millisecond().saturating_add(PAUSE_MAX_MS) < first.time_ms;
-        let after = gap.filter(is_long_ago).map_or(Zxid::ZERO, |gap| gap.from.1);
+        let after = match gap {
+            Some(Period { from: (time, zxid), .. })
+                if time.as_millisecond().saturating_add(PAUSE_MAX_MS) < first.time_ms =>
+            {
+                zxid
+            }
+            _ => Zxid::ZERO,
+        };
         let name = backup.manifest().snapshot().decrypted_name();
         let mut changes = ChildChanges { path, after, changed: HashSet::new(), created: HashSet::new() };
         let snapshot = self.location.disk(backup).open(Dir::Snapshots, name, 0)?;
@@ -250,8 +272,12 @@ impl SnapshotSink for ChildChanges<'_> {
 
     fn znode(&mut self, path: &str, _: Option<&[u8]>, _: i64, stat: &StoredStat) -> Result<(), String> {
         if is_inside(path, self.path) {
-            self.changed.extend(Some(stat.pzxid).filter(|zxid| *zxid > self.after.0));
-            self.created.extend(Some(stat.czxid).filter(|zxid| *zxid > self.after.0));
+            if stat.pzxid > self.after.0 {
+                self.changed.insert(stat.pzxid);
+            }
+            if stat.czxid > self.after.0 {
+                self.created.insert(stat.czxid);
+            }
         }
         Ok(())
     }

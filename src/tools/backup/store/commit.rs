@@ -62,8 +62,11 @@ impl Committer {
             self.unconfirmed.contains(stored) || Manifest::parse(stored).is_ok_and(|stored| stored == *previous)
         };
         let (mut stored, mut version) = read()?;
-        // As long as the manifest cannot be written, no more files pile up beside it.
-        if let Some(last) = self.unconfirmed.last().filter(|last| **last != stored && is_own(&stored)) {
+        // The failed write is repeated first, so that no more files pile up beside a manifest that cannot be written.
+        if let Some(last) = self.unconfirmed.last()
+            && *last != stored
+            && is_own(&stored)
+        {
             bucket.put_if(&path, last, Some(&version)).map_err(|error| failed(folder, &error))?;
             (stored, version) = read()?;
         }
@@ -89,7 +92,9 @@ impl Committer {
             }
             Err(error) => {
                 // The manifest of a new backup replaces none.
-                self.unconfirmed.extend(version.0.is_some().then_some(text));
+                if version.0.is_some() {
+                    self.unconfirmed.push(text);
+                }
                 Err(failed(folder, &error))
             }
         }

@@ -88,11 +88,8 @@ impl AgeRecipients {
             return Err(if is_unsupported(&name) { AgeKeyError::Unsupported } else { AgeKeyError::InvalidRecipient });
         };
         let Err(place) = self.names.binary_search(&name) else { return Ok(()) };
-        if self
-            .names
-            .iter()
-            .any(|other| other.starts_with(POST_QUANTUM_PREFIX) != name.starts_with(POST_QUANTUM_PREFIX))
-        {
+        let is_post_quantum = name.starts_with(POST_QUANTUM_PREFIX);
+        if self.names.iter().any(|other| other.starts_with(POST_QUANTUM_PREFIX) != is_post_quantum) {
             return Err(AgeKeyError::Mixed);
         }
         if self.names.len() == RECIPIENTS_MAX {
@@ -130,7 +127,8 @@ impl AgeIdentities {
     /// # Errors
     /// See [`AgeKeyError`].
     pub fn add(&mut self, text: &str) -> Result<(), AgeKeyError> {
-        let (upper, lower) = (text.to_ascii_uppercase(), text.to_ascii_lowercase());
+        let upper = text.to_ascii_uppercase();
+        let lower = text.to_ascii_lowercase();
         if let Ok(key) = upper.parse::<x25519::Identity>() {
             self.names.push(key.to_public().to_string());
             self.keys.push(Arc::new(key));
@@ -176,7 +174,8 @@ impl AgeIdentities {
 
 /// Reads up to the end of the line with the MAC.
 fn read_header(file: &mut impl io::BufRead) -> io::Result<Vec<u8>> {
-    let (mut header, mut file) = (Vec::new(), file.take(HEADER_BYTES_MAX));
+    let mut header = Vec::new();
+    let mut file = file.take(HEADER_BYTES_MAX);
     loop {
         let start = header.len();
         if io::BufRead::read_until(&mut file, b'\n', &mut header)? == 0 {
@@ -195,16 +194,16 @@ fn invalid_data(why: &str) -> io::Error {
 /// `text` is in lower case. The recipient of a plugin has its name and a second `1` after `age1`.
 fn is_unsupported(text: &str) -> bool {
     let is_plugin = text.strip_prefix("age1").is_some_and(|rest| !rest.starts_with("pq1") && rest.contains('1'));
-    is_plugin && text.len() > 62
-        || ["ssh-", "ecdsa-", "age-plugin-", "-----begin"].iter().any(|start| text.starts_with(start))
+    let is_other_kind = ["ssh-", "ecdsa-", "age-plugin-", "-----begin"].iter().any(|start| text.starts_with(start));
+    (is_plugin && text.len() > 62) || is_other_kind
 }
 
 /// Public keys for a message. Post-quantum keys have 2,000 characters, and are shortened.
 #[must_use]
 pub fn show_keys(names: &[String]) -> String {
-    let short = |name: &String| match name.get(..32).filter(|_| name.len() > 64) {
-        Some(start) => format!("{start}..."),
-        None => name.clone(),
+    let short = |name: &String| match name.get(..32) {
+        Some(start) if name.len() > 64 => format!("{start}..."),
+        _ => name.clone(),
     };
     names.iter().map(short).collect::<Vec<_>>().join(", ")
 }

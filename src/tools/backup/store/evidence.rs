@@ -24,7 +24,9 @@ const TAIL_BYTES: usize = 128;
 
 fn hash(pieces: &[&[u8]]) -> String {
     let mut hash = Sha256::new();
-    pieces.iter().for_each(|piece| hash.update(piece));
+    for piece in pieces {
+        hash.update(piece);
+    }
     hex::encode(&hash.finalize()[..8])
 }
 
@@ -63,7 +65,11 @@ impl Witness {
         };
         match &entry.txn {
             Txn::Multi(parts) if parts.iter().any(|(_, txn)| matches!(txn, Txn::Error(_))) => {}
-            Txn::Multi(parts) => parts.iter().for_each(|(_, txn)| add(txn)),
+            Txn::Multi(parts) => {
+                for (_, txn) in parts {
+                    add(txn);
+                }
+            }
             txn => add(txn),
         }
     }
@@ -117,7 +123,8 @@ impl SnapshotSink for SnapshotSurvey {
         if stat.owner != 0 {
             return Ok(());
         }
-        let (zxid, depth) = (Zxid(stat.czxid), path.bytes().filter(|byte| *byte == b'/').count());
+        let zxid = Zxid(stat.czxid);
+        let depth = path.bytes().filter(|byte| *byte == b'/').count();
         if self.wanted.contains(&zxid) {
             self.found.insert(Witness::new(path, zxid, stat.ctime));
         }

@@ -55,10 +55,12 @@ mod tests {
 
     #[test]
     fn work_runs_on_a_thread_of_its_own_unless_the_machine_is_busy() {
-        let (mut idle, own) = (IdleWork::default(), thread::current().id());
+        let mut idle = IdleWork::default();
+        let own = thread::current().id();
         assert_ne!(idle.run(|| thread::current().id()), own);
 
-        let (now, minute) = (Instant::now(), Duration::from_secs(60));
+        let now = Instant::now();
+        let minute = Duration::from_secs(60);
         idle.note(now, now + minute);
         assert_eq!(idle.run(|| thread::current().id()), own);
         assert!(idle.is_busy(now + 10 * minute) && !idle.is_busy(now + 11 * minute));

@@ -100,7 +100,7 @@ impl Lineage {
         origin: &SnapshotOrigin,
         survey: &SnapshotSurvey,
     ) -> Result<String, OtherEnsemble> {
-        // A copy of the data directories has the identity of the original.
+        // A copy of the data directories reports the identity of the original, so a new ensemble gets only one that is unused.
         let unused = origin.ensemble_id.as_ref().filter(|id| self.0.iter().all(|(backup, _)| backup.ensemble() != *id));
         let new_id = || unused.cloned().unwrap_or_else(|| format!("{:08x}", fastrand::u32(..)));
         let Some((newest, newest_witnesses)) = self.0.first() else { return Ok(new_id()) };
@@ -108,10 +108,10 @@ impl Lineage {
         if matches!(origin.relation, Relation::Continues | Relation::AfterGap) {
             return Ok(current.to_owned());
         }
-        let of = |id: &str| self.0.iter().filter(|(backup, _)| backup.ensemble() == id).collect::<Vec<_>>();
-        let witnesses = |id: &str| of(id).into_iter().flat_map(|(_, witnesses)| witnesses.iter().flatten());
+        let backups_of = |id: &str| self.0.iter().filter(|(backup, _)| backup.ensemble() == id).collect::<Vec<_>>();
+        let witnesses = |id: &str| backups_of(id).into_iter().flat_map(|(_, witnesses)| witnesses.iter().flatten());
         let has_address =
-            |id: &str| of(id).iter().any(|(backup, _)| origin.members.contains(&backup.manifest().server));
+            |id: &str| backups_of(id).iter().any(|(backup, _)| origin.members.contains(&backup.manifest().server));
         let has_witness =
             |id: &str| origin.ensemble_id.as_deref() == Some(id) || witnesses(id).any(|witness| survey.has(witness));
         // An ensemble that never had a persistent znode has nothing but its address.
@@ -120,34 +120,42 @@ impl Lineage {
         }
         let own = self.0.iter().map(|(backup, _)| backup.ensemble()).find(|id| has_address(id) && has_witness(id));
         let complete_ms = newest.complete_until().as_millisecond();
-        let why = match survey.first_news_ms.filter(|news_ms| own.is_none() && *news_ms < complete_ms) {
-            _ if !has_witness(current) => Some(
+        let why = if !has_witness(current) {
+            Some(
                 "has neither their last transaction nor any of their oldest znodes, so it may be another ensemble, or have \
                  lost its data"
                     .to_owned(),
-            ),
-            Some(news_ms) => Some(format!(
+            )
+        } else if own.is_none()
+            && let Some(news_ms) = survey.first_news_ms
+            && news_ms < complete_ms
+        {
+            Some(format!(
                 "is a copy of it: it has a change from {} that the backups lack, although they are complete until {}",
                 zoned_time(news_ms),
                 zoned_time(complete_ms)
-            )),
-            None => None,
+            ))
+        } else {
+            None
         };
-        match why {
-            Some(why) if !origin.accepts_new_ensemble => Err(OtherEnsemble {
+        if let Some(why) = why
+            && !origin.accepts_new_ensemble
+        {
+            return Err(OtherEnsemble {
                 location: location.address().to_owned(),
                 owner: newest.manifest().server.clone(),
                 server: origin.server.clone(),
                 why,
-            }),
-            _ => Ok(own.map_or_else(new_id, str::to_owned)),
+            });
         }
+        Ok(own.map_or_else(new_id, str::to_owned))
     }
 }
 
 /// Manifests of format 1 have no witnesses.
 fn read_witnesses(location: &Location, backup: &Backup) -> anyhow::Result<Vec<Witness>> {
-    let (disk, name) = (location.disk(backup), &backup.manifest().snapshot().name);
+    let disk = location.disk(backup);
+    let name = &backup.manifest().snapshot().name;
     let mut survey = SnapshotSurvey::default();
     read_snapshot(disk.open(Dir::Snapshots, name, 0)?, Compression::Gz, name, &mut survey)?;
     let mut witnesses = survey.witnesses();

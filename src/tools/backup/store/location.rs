@@ -137,21 +137,25 @@ impl Location {
 /// The parent and the name of the folder that `address` names, if that folder has a manifest.
 fn single_backup(address: &str) -> io::Result<Option<(Objects, String)>> {
     if is_bucket(address) {
-        let split = address.trim_end_matches('/').rsplit_once('/');
-        let Some((parent, folder)) = split.filter(|(parent, name)| !parent.ends_with('/') && is_backup_name(name))
-        else {
+        let Some((parent, folder)) = address.trim_end_matches('/').rsplit_once('/') else { return Ok(None) };
+        // In `s3://BUCKET`, the last name is that of the bucket.
+        if parent.ends_with('/') || !is_backup_name(folder) {
             return Ok(None);
-        };
+        }
         let objects = Objects::open(parent)?;
-        return Ok(objects.read_small(folder, MANIFEST, MANIFEST_BYTES_MAX)?.map(|_| (objects, folder.to_owned())));
+        if objects.read_small(folder, MANIFEST, MANIFEST_BYTES_MAX)?.is_none() {
+            return Ok(None);
+        }
+        return Ok(Some((objects, folder.to_owned())));
     }
     // A copy may have any name.
     if !Path::new(address).join(MANIFEST).is_file() {
         return Ok(None);
     }
     let path = Path::new(address).canonicalize()?;
-    let (parent, folder) = (path.parent().and_then(Path::to_str), path.file_name().and_then(|name| name.to_str()));
-    parent.zip(folder).map(|(parent, folder)| Ok((Objects::open(parent)?, folder.to_owned()))).transpose()
+    let Some(parent) = path.parent().and_then(Path::to_str) else { return Ok(None) };
+    let Some(folder) = path.file_name().and_then(|name| name.to_str()) else { return Ok(None) };
+    Ok(Some((Objects::open(parent)?, folder.to_owned())))
 }
 
 fn is_backup_name(name: &str) -> bool {

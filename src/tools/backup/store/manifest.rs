@@ -172,7 +172,9 @@ impl Manifest {
         let Some((snapshot, log)) = self.files.split_first() else { return Err("it lists no files".to_owned()) };
         for part in &self.files {
             part.check()?;
-            if part.name.ends_with(AGE_SUFFIX) == self.recipients.is_empty() {
+            let is_encrypted = part.name.ends_with(AGE_SUFFIX);
+            let has_recipients = !self.recipients.is_empty();
+            if is_encrypted != has_recipients {
                 return Err(format!("the name {:?} does not match the list of recipients", part.name));
             }
         }

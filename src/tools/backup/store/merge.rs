@@ -33,9 +33,13 @@ pub(super) struct LogMerger {
 impl LogMerger {
     /// Keeps the unencrypted bytes of the last part of `manifest`.
     pub(super) fn remember(&mut self, manifest: &Manifest, unencrypted: Option<Vec<u8>>) {
-        let last = || manifest.log().iter().rev().take(MERGED_PARTS);
-        self.recent.retain(|(sha256, _)| last().any(|part| part.sha256 == *sha256));
-        self.recent.extend(last().next().zip(unencrypted).map(|(part, bytes)| (part.sha256.clone(), bytes.into())));
+        let last_parts = || manifest.log().iter().rev().take(MERGED_PARTS);
+        self.recent.retain(|(sha256, _)| last_parts().any(|part| part.sha256 == *sha256));
+        if let Some(part) = manifest.log().last()
+            && let Some(bytes) = unencrypted
+        {
+            self.recent.push_back((part.sha256.clone(), bytes.into()));
+        }
         while self.recent.iter().map(|(_, bytes)| bytes.len() as u64).sum::<u64>() > MERGED_BYTES_MAX {
             self.recent.pop_front();
         }
@@ -56,7 +60,8 @@ impl LogMerger {
         if bytes > MERGED_BYTES_MAX || parts.iter().any(|part| merge_level(&part.name) != level || !is_readable(part)) {
             return Ok(None);
         }
-        let (first, last) = (&parts[0], &parts[MERGED_PARTS - 1]);
+        let first = &parts[0];
+        let last = &parts[MERGED_PARTS - 1];
         let name = first.name.replacen("log.", "log.0", 1);
         let mut packer = Packer::new(objects.upload_small(folder, &name)?, recipients)?;
         for (index, part) in parts.iter().enumerate() {
@@ -72,7 +77,7 @@ impl LogMerger {
             io::copy(&mut log, &mut packer)?;
         }
         let (upload, packed) = packer.finish()?;
-        let merged = packed.into_part(upload.finish()?, first.after, (first.first_zxid, last.last_zxid), last.time);
+        let merged = packed.into_part(upload.finish()?, first.after, first.first_zxid..=last.last_zxid, last.time);
         Ok(Some(manifest.with_merged(MERGED_PARTS, merged)))
     }
 

@@ -12,7 +12,7 @@ use object_store::path::Path;
 use object_store::{GetResultPayload, ListResult, ObjectMeta, ObjectStore, ObjectStoreExt};
 use tokio::runtime::{Builder, Runtime};
 
-use super::bucket::{Bucket, ResumedDownload, split_address};
+use super::bucket::{Bucket, BucketAddress, ResumedDownload, split_address};
 use super::encryption::AgeIdentities;
 
 /// Folders of files. A file appears atomically.
@@ -48,7 +48,7 @@ impl Objects {
     pub(super) fn open(address: &str) -> io::Result<Self> {
         let runtime = Arc::new(Builder::new_current_thread().enable_all().build()?);
         let identities = AgeIdentities::default();
-        let Some((scheme, name, prefix)) = split_address(address) else {
+        let Some(BucketAddress { scheme, name, prefix }) = split_address(address) else {
             let directory = existing_directory(address)?;
             // Some shared file systems cannot flush directories, and every write would fail.
             let can_flush = File::open(directory).and_then(|directory| directory.sync_all()).is_ok();

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 use std::mem;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use age::stream::StreamWriter;
@@ -50,11 +51,12 @@ impl Packed {
         self,
         name: String,
         after: Option<Zxid>,
-        zxids: (Zxid, Zxid),
+        zxids: RangeInclusive<Zxid>,
         time: Timestamp,
     ) -> BackupPart {
         let Self { bytes, unpacked_bytes, sha256, .. } = self;
-        BackupPart { name, bytes, unpacked_bytes, sha256, after, first_zxid: zxids.0, last_zxid: zxids.1, time }
+        let (first_zxid, last_zxid) = zxids.into_inner();
+        BackupPart { name, bytes, unpacked_bytes, sha256, after, first_zxid, last_zxid, time }
     }
 }
 
@@ -75,7 +77,9 @@ impl<W: Write> Packer<W> {
     pub(super) fn finish(mut self) -> io::Result<(W, Packed)> {
         self.encoder.write_all(&self.piece)?;
         let Compressed { encryptor, kept, .. } = self.encoder.finish()?;
-        encryptor.map(StreamWriter::finish).transpose()?;
+        if let Some(encryptor) = encryptor {
+            encryptor.finish()?;
+        }
         let Measured { unwritten, bytes, hash } = mem::take(&mut *self.stored.0.lock());
         self.out.write_all(&unwritten)?;
         let sha256 = hex::encode(hash.finalize());
@@ -118,9 +122,12 @@ impl Write for Compressed {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Some(encryptor) = &mut self.encryptor else { return self.stored.write(bytes) };
         encryptor.write_all(bytes)?;
-        self.kept.take_if(|kept| kept.len() + bytes.len() > KEPT_BYTES_MAX);
         if let Some(kept) = &mut self.kept {
-            kept.extend_from_slice(bytes);
+            if kept.len() + bytes.len() > KEPT_BYTES_MAX {
+                self.kept = None;
+            } else {
+                kept.extend_from_slice(bytes);
+            }
         }
         Ok(bytes.len())
     }

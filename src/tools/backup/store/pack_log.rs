@@ -37,9 +37,10 @@ pub(super) fn pack_log(
     begin: impl FnOnce(&str) -> io::Result<Upload>,
 ) -> Result<Option<PackedLog>, WriteError> {
     let mut reader = LogReader::open(source, "the log that the server sent", RECORD_BYTES_MAX)?;
-    let (after, mut fingerprint) = (manifest.log_end(), None);
+    let after = manifest.log_end();
+    let mut last_noted = None;
     let mut note = |entry: &LogEntry<'_>| {
-        fingerprint = Some((entry.header, entry.digest));
+        last_noted = Some((entry.header, entry.digest));
         if let Some(witnesses) = &mut manifest.witnesses {
             Witness::collect(entry, witnesses);
         }
@@ -47,7 +48,8 @@ pub(super) fn pack_log(
     let Some(first) = next_txn(&mut reader, after, until, &mut note)? else { return Ok(None) };
     let name = LogFile::new(first.zxid).name + Compression::Gz.suffix() + recipients.suffix();
     let mut packer = Packer::new(begin(&name)?, recipients)?;
-    let (mut last, mut record) = (first, Vec::new());
+    let mut last = first;
+    let mut record = Vec::new();
     put_header(&mut record);
     loop {
         put_record(&mut record, reader.body());
@@ -65,9 +67,9 @@ pub(super) fn pack_log(
     }
     let (upload, mut packed) = packer.finish()?;
     let unencrypted = packed.unencrypted.take();
-    manifest.last_txn = fingerprint.map(|(header, digest)| txn_fingerprint(&header, digest));
+    manifest.last_txn = last_noted.map(|(header, digest)| txn_fingerprint(&header, digest));
     let time = Timestamp::from_millisecond(last.time_ms).unwrap_or_default();
-    let part = packed.into_part(name, Some(after), (first.zxid, last.zxid), time);
+    let part = packed.into_part(name, Some(after), first.zxid..=last.zxid, time);
     Ok(Some(PackedLog { part, upload, unencrypted }))
 }
 

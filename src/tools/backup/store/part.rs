@@ -135,7 +135,8 @@ impl CheckedFile {
         if size != part.bytes {
             return Err(damaged(&name, wrong_size(size, part)));
         }
-        let (bytes, sha256) = (part.bytes, part.sha256.clone());
+        let bytes = part.bytes;
+        let sha256 = part.sha256.clone();
         Ok(Self { source, name, bytes, sha256, read: 0, hash: Sha256::new() })
     }
 }
@@ -200,7 +201,8 @@ impl Read for UnpackedLog {
         let count = self.decoder.read(out).map_err(|error| blame(&self.name, "it cannot be unpacked", error))?;
         self.read += count as u64;
         let is_at_end = count == 0 && !out.is_empty();
-        if self.read > self.bytes || is_at_end && self.read < self.bytes {
+        let ends_early = is_at_end && self.read < self.bytes;
+        if self.read > self.bytes || ends_early {
             return Err(damaged(&self.name, format!("it does not unpack to {} bytes", self.bytes)));
         }
         Ok(count)

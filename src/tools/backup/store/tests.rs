@@ -101,7 +101,8 @@ fn put_backup(location: &Path, zxid: i64, parts: &[&[Change]]) {
     );
     let mut last = zxid;
     for changes in parts {
-        let (first, end) = (last + 1, last + changes.len() as i64);
+        let first = last + 1;
+        let end = last + changes.len() as i64;
         let part = put(&folder, &format!("log.{first:x}.gz"), &log(first, changes), Some(last), (first, end));
         manifest.add(part);
         last = end;
@@ -468,7 +469,8 @@ fn make_old(path: &Path) {
 #[test]
 fn only_parts_that_a_merge_has_replaced_an_hour_ago_are_removed() {
     let (directory, writer, outdated) = merged_backup();
-    let (location, current) = (writer.location(), writer.current().expect("a backup"));
+    let location = writer.location();
+    let current = writer.current().expect("a backup");
     let folder = directory.path().join(current.name());
     for name in ["notes.txt", "log.7", "log.99.gz"] {
         fs::write(folder.join(name), "somebody's").expect("written");
@@ -480,7 +482,12 @@ fn only_parts_that_a_merge_has_replaced_an_hour_ago_are_removed() {
     };
 
     let merged = folder.join("log.06.gz");
-    all.iter().map(|name| folder.join(name)).filter(|file| *file != merged).for_each(|file| make_old(&file));
+    for name in &all {
+        let file = folder.join(name);
+        if file != merged {
+            make_old(&file);
+        }
+    }
     assert_eq!(sweep(current), all, "a reader may have the manifest from before the merge");
     make_old(&merged);
     assert_eq!(sweep(&outdated), all, "a store may send an outdated manifest");

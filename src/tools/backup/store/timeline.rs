@@ -55,9 +55,11 @@ impl<'a> Timeline<'a> {
         if let Some(name) = &backup.manifest().continues {
             return older.iter().find(|older| older.name() == name);
         }
-        // Format 1 does not record it.
-        let reaches = |older: &&Backup| (older.first_zxid()..=older.last_zxid()).contains(&backup.first_zxid());
-        older.first().filter(|_| backup.manifest().witnesses.is_none()).filter(reaches)
+        // Format 1, which has no witnesses, does not record which backup it continues. Only the zxids can tell then.
+        if backup.manifest().witnesses.is_some() {
+            return None;
+        }
+        older.first().filter(|older| (older.first_zxid()..=older.last_zxid()).contains(&backup.first_zxid()))
     }
 
     /// A backup, and all that lead up to it without a gap.
@@ -68,8 +70,12 @@ impl<'a> Timeline<'a> {
     /// What is missing between a backup and the one before it.
     #[must_use]
     pub fn gap_before(self, backup: &Backup) -> Option<Period> {
-        let older = self.older_than(backup).first().filter(|_| self.previous(backup).is_none())?;
-        let (from, to) = ((older.complete_until(), older.last_zxid()), (backup.first_time(), backup.first_zxid()));
+        let older = self.older_than(backup).first()?;
+        if self.previous(backup).is_some() {
+            return None;
+        }
+        let from = (older.complete_until(), older.last_zxid());
+        let to = (backup.first_time(), backup.first_zxid());
         Some(Period { from, to })
     }
 
@@ -94,12 +100,14 @@ impl<'a> Timeline<'a> {
     /// Whether two backups can have different databases for the same time or zxid.
     pub(super) fn disagree(self, newer: &'a Backup, older: &Backup) -> bool {
         let is_continued = || self.chain(newer).any(|backup| backup.name() == older.name());
-        newer.ensemble() != older.ensemble() || newer.first_zxid() < older.last_zxid() && !is_continued()
+        let overlaps = newer.first_zxid() < older.last_zxid();
+        newer.ensemble() != older.ensemble() || (overlaps && !is_continued())
     }
 
     /// The periods that can be restored, the newest first.
     fn periods(self) -> Vec<Period> {
-        let (mut periods, mut seen) = (Vec::new(), std::collections::HashSet::new());
+        let mut periods = Vec::new();
+        let mut seen = std::collections::HashSet::new();
         for last in self.0 {
             if seen.contains(last.name()) {
                 continue;
@@ -108,7 +116,9 @@ impl<'a> Timeline<'a> {
             seen.extend(chain.iter().map(|backup| backup.name()));
             let first = chain.last().unwrap_or(&last);
             let ends = chain.iter().map(|backup| (backup.complete_until(), backup.last_zxid()));
-            periods.extend(ends.max().map(|to| Period { from: (first.first_time(), first.first_zxid()), to }));
+            if let Some(to) = ends.max() {
+                periods.push(Period { from: (first.first_time(), first.first_zxid()), to });
+            }
         }
         periods
     }

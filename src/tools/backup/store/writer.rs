@@ -212,7 +212,8 @@ impl BackupWriter {
     /// Stores the manifest of the unfinished backup, unless its snapshot is gone or another process has taken its folder.
     fn finish_backup(&mut self) -> Result<(), WriteError> {
         let Some(backup) = &self.unfinished else { return Ok(()) };
-        let (objects, folder) = (&self.location.objects, backup.name());
+        let objects = &self.location.objects;
+        let folder = backup.name();
         if objects.size(folder, &backup.manifest().snapshot().name)?.is_some() {
             match self.committer.commit(objects, folder, &ManifestVersion::NONE, backup.manifest()) {
                 Ok(()) | Err(CommitError::OtherWriter) => {}
@@ -248,7 +249,9 @@ impl BackupWriter {
     fn check_directory(&mut self) -> Result<(), WriteError> {
         let Some(directory) = &mut self.directory else { return Ok(()) };
         let checked = directory.check(self.current.as_ref());
-        self.is_in_doubt |= checked.is_err();
+        if checked.is_err() {
+            self.is_in_doubt = true;
+        }
         checked
     }
 
@@ -325,32 +328,36 @@ impl BackupWriter {
         let lineage = Lineage::new(&self.location, backups, origin);
         let name = SnapshotFile::new(origin.zxid, Compression::Gz).name + self.recipients.suffix();
         let mut packer = Packer::new(self.location.objects.upload(&folder, &name)?, &self.recipients)?;
-        let (mut survey, mut source) = (lineage.survey(), TailReader::new(source));
+        let mut survey = lineage.survey();
+        let mut source = TailReader::new(source);
         let copied = CopyingReader { source: Compression::detect(&mut source)?, copy: &mut packer };
         let trailer = read_snapshot(copied, Compression::Plain, &format!("snapshot.{:x}", origin.zxid.0), &mut survey)?;
         let source = source.finish()?;
         let ensemble = lineage.ensemble_of(&self.location, origin, &survey)?;
         let (upload, packed) = packer.finish()?;
         let name = upload.finish()?;
-        let zxids = (origin.zxid, origin.zxid.max(trailer.end_zxid().unwrap_or_default()));
+        let last_zxid = origin.zxid.max(trailer.end_zxid().unwrap_or_default());
         let previous = self.current.as_ref();
         let continued = previous.filter(|previous| match origin.relation {
             Relation::Continues => true,
-            Relation::Unknown => previous.ensemble() == ensemble && previous.last_zxid() == zxids.1,
+            Relation::Unknown => previous.ensemble() == ensemble && previous.last_zxid() == last_zxid,
             Relation::AfterGap | Relation::Diverged => false,
         });
-        let time = match (continued, previous, &origin.last_txn) {
-            // Without a txn of its own, it has the database with which the previous backup ends.
-            (Some(previous), _, last) => {
-                last.as_ref().map_or_else(|| previous.last_time(), |(time, _)| *time).max(previous.first_time())
-            }
+        let last_txn_time = origin.last_txn.as_ref().map(|(time, _)| *time);
+        let time = if let Some(previous) = continued {
+            // Without a txn of its own, the snapshot has the database with which the previous backup ends.
+            let time = last_txn_time.unwrap_or_else(|| previous.last_time());
+            time.max(previous.first_time())
+        } else if let Some(previous) = previous
+            && (previous.ensemble() != ensemble || previous.last_zxid() >= origin.zxid)
+        {
             // A database that replaces another one was not in use since its last txn, which can be from long ago.
-            (_, Some(previous), _) if previous.ensemble() != ensemble || previous.last_zxid() >= origin.zxid => {
-                origin.taken
-            }
-            (_, _, last) => last.as_ref().map_or(origin.taken, |(time, _)| *time),
+            origin.taken
+        } else {
+            last_txn_time.unwrap_or(origin.taken)
         };
-        let mut manifest = Manifest::new(&origin.server, created, packed.into_part(name, None, zxids, time));
+        let snapshot = packed.into_part(name, None, origin.zxid..=last_zxid, time);
+        let mut manifest = Manifest::new(&origin.server, created, snapshot);
         manifest.continues = continued.map(|previous| previous.name().to_owned());
         manifest.ensemble = ensemble;
         manifest.last_txn = origin.last_txn.as_ref().map(|(_, fingerprint)| fingerprint.clone());
@@ -373,14 +380,15 @@ impl BackupWriter {
     /// See [`WriteError`].
     pub fn add_log(&mut self, source: impl Read, until: Option<Zxid>) -> Result<Option<BackupPart>, WriteError> {
         self.check_files()?;
-        let Some(backup) = self.current().filter(|_| !self.has_other_recipients()) else { return Ok(None) };
-        let (folder, mut manifest) = (backup.name().to_owned(), backup.manifest().next_version());
-        let begin = |name: &str| self.location.objects.upload_small(&folder, name);
-        let Some(PackedLog { mut part, upload, unencrypted }) =
-            pack_log(source, &mut manifest, until, &self.recipients, begin)?
-        else {
+        if self.has_other_recipients() {
             return Ok(None);
-        };
+        }
+        let Some(backup) = self.current() else { return Ok(None) };
+        let folder = backup.name().to_owned();
+        let mut manifest = backup.manifest().next_version();
+        let begin = |name: &str| self.location.objects.upload_small(&folder, name);
+        let packed = pack_log(source, &mut manifest, until, &self.recipients, begin)?;
+        let Some(PackedLog { mut part, upload, unencrypted }) = packed else { return Ok(None) };
         let version = self.check_manifest()?;
         part.name = upload.finish()?;
         manifest.add(part.clone());
@@ -405,9 +413,12 @@ impl BackupWriter {
     pub fn confirm(&mut self, time: Timestamp) -> Result<(), WriteError> {
         self.check_files()?;
         let is_recent = self.confirmed.is_some_and(|confirmed| confirmed.elapsed() < BUCKET_CONFIRMED_EVERY);
-        let is_due = !(is_recent && is_bucket(self.location.address()));
-        let Some(backup) = self.current.as_ref().filter(|_| is_due) else { return Ok(()) };
-        let (folder, mut manifest) = (backup.name().to_owned(), backup.manifest().next_version());
+        if is_recent && is_bucket(self.location.address()) {
+            return Ok(());
+        }
+        let Some(backup) = &self.current else { return Ok(()) };
+        let folder = backup.name().to_owned();
+        let mut manifest = backup.manifest().next_version();
         manifest.complete_until = Some(time);
         let version = self.check_manifest()?;
         self.store(folder, &version, manifest)?;
@@ -417,10 +428,12 @@ impl BackupWriter {
 
     /// Writes a manifest in place of `version`. Its backup becomes the current one.
     fn store(&mut self, folder: String, version: &ManifestVersion, manifest: Manifest) -> Result<(), WriteError> {
-        (self.is_in_doubt, self.confirmed) = (true, None);
+        self.is_in_doubt = true;
+        self.confirmed = None;
         let committed = self.committer.commit(&self.location.objects, &folder, version, &manifest);
         committed.map_err(|error| self.doubt(error))?;
-        (self.current, self.is_in_doubt) = (Some(Backup::new(folder, manifest)), false);
+        self.current = Some(Backup::new(folder, manifest));
+        self.is_in_doubt = false;
         Ok(())
     }
 

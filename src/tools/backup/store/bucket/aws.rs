@@ -41,7 +41,11 @@ impl AwsSettings {
     pub(super) fn from_environment() -> io::Result<Self> {
         let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
             // A value from a Kubernetes secret often ends in a newline, and a template often sets an empty one.
-            Some((name.into_string().ok()?, value.to_str()?.trim().to_owned())).filter(|(_, value)| !value.is_empty())
+            let value = value.to_str()?.trim();
+            if value.is_empty() {
+                return None;
+            }
+            Some((name.into_string().ok()?, value.to_owned()))
         };
         let variables = std::env::vars_os().filter_map(text).filter(|(name, _)| name.starts_with("AWS_")).collect();
         let mut settings = Self { variables, credentials_hint: None };
@@ -88,10 +92,12 @@ impl AwsSettings {
     fn add(&mut self, profile: &AwsProfile, has_keys: bool) -> io::Result<()> {
         if !has_keys {
             profile.check_supported()?;
-            if profile.get("aws_access_key_id").or_else(|| profile.get("web_identity_token_file")).is_some() {
+            if profile.get("aws_access_key_id").is_some() || profile.get("web_identity_token_file").is_some() {
                 for (key, variable) in PROFILE_CREDENTIALS {
                     self.variables.remove(variable);
-                    self.variables.extend(profile.get(key).map(|value| (variable.to_owned(), value.to_owned())));
+                    if let Some(value) = profile.get(key) {
+                        self.variables.insert(variable.to_owned(), value.to_owned());
+                    }
                 }
             }
         }
@@ -101,7 +107,9 @@ impl AwsSettings {
             (&["AWS_CA_BUNDLE"], profile.get("ca_bundle")),
         ];
         for (variables, value) in others {
-            if let Some(value) = value.filter(|_| !self.has_any(variables)) {
+            if let Some(value) = value
+                && !self.has_any(variables)
+            {
                 self.variables.insert(variables[0].to_owned(), value.to_owned());
             }
         }

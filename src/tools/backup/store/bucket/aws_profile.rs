@@ -38,7 +38,8 @@ impl AwsProfile {
             Some(path) => path.strip_prefix("~/").map_or_else(|| PathBuf::from(path), |path| home.join(path)),
             None => home.join(".aws").join(name),
         };
-        let (config, credentials) = (path(config, "config"), path(credentials, "credentials"));
+        let config = path(config, "config");
+        let credentials = path(credentials, "credentials");
         Self::parse(name, &read_text(&config)?, &read_text(&credentials)?).ok_or_else(|| {
             invalid(format!("there is no AWS profile {name:?} in {} or {}", config.display(), credentials.display()))
         })
@@ -46,7 +47,7 @@ impl AwsProfile {
 
     fn parse(name: &str, config: &str, credentials: &str) -> Option<Self> {
         let sections = [
-            section(config, "default").filter(|_| name == "default"),
+            if name == "default" { section(config, "default") } else { None },
             section(config, &format!("profile {name}")),
             section(credentials, name),
         ];
@@ -91,7 +92,8 @@ fn read_text(path: &Path) -> io::Result<String> {
 
 /// The keys of all sections with this title. Returns `None` if there is no such section.
 fn section(text: &str, title: &str) -> Option<ProfileSection> {
-    let (mut found, mut is_inside) = (None, false);
+    let mut found = None;
+    let mut is_inside = false;
     // The key without a value, and its indentation.
     let mut parent: Option<(String, usize)> = None;
     for line in text.trim_start_matches('\u{feff}').lines() {
@@ -103,8 +105,12 @@ fn section(text: &str, title: &str) -> Option<ProfileSection> {
             if is_inside {
                 found.get_or_insert_with(ProfileSection::new);
             }
-        } else if let (true, Some(keys), Some((key, value))) = (is_inside, &mut found, line.split_once('=')) {
-            let (key, value) = (key.trim().to_ascii_lowercase(), value.trim().to_owned());
+        } else if is_inside
+            && let Some(keys) = &mut found
+            && let Some((key, value)) = line.split_once('=')
+        {
+            let key = key.trim().to_ascii_lowercase();
+            let value = value.trim().to_owned();
             parent = parent.filter(|(_, outer)| indentation > *outer);
             match &parent {
                 Some((parent, _)) => drop(keys.insert(format!("{parent}.{key}"), value)),

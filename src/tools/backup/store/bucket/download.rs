@@ -29,7 +29,8 @@ pub(in super::super) struct ResumedDownload {
 impl ResumedDownload {
     pub(in super::super) fn begin(bucket: &Arc<Bucket>, path: &Path) -> io::Result<Self> {
         let result = bucket.runtime.block_on(bucket.store.get(path)).map_err(|error| bucket.explain(&error))?;
-        let (meta, pieces) = (result.meta.clone(), Some(result.into_stream()));
+        let meta = result.meta.clone();
+        let pieces = Some(result.into_stream());
         Ok(Self { bucket: Arc::clone(bucket), meta, pieces, piece: Bytes::new(), received: 0 })
     }
 
@@ -39,7 +40,10 @@ impl ResumedDownload {
     }
 
     fn next_piece(&mut self) -> io::Result<Bytes> {
-        let mut pieces = self.pieces.take().map_or_else(|| self.resume(), Ok)?;
+        let mut pieces = match self.pieces.take() {
+            Some(pieces) => pieces,
+            None => self.resume()?,
+        };
         let piece =
             self.bucket.runtime.block_on(pieces.next()).ok_or_else(|| io::Error::other("the response ended"))?;
         let piece = piece.map_err(|error| self.bucket.explain(&error))?;
@@ -73,7 +77,8 @@ impl Read for ResumedDownload {
                     thread::sleep(PAUSE);
                 }
                 Err(error) => {
-                    let (received, size) = (self.received, self.meta.size);
+                    let received = self.received;
+                    let size = self.meta.size;
                     return Err(io::Error::other(format!(
                         "the download broke off after {received} of {size} bytes: {error}"
                     )));

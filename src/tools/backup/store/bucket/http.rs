@@ -47,11 +47,13 @@ impl StorageConnector {
     pub(super) fn from_environment() -> io::Result<Self> {
         let timeout = match std::env::var(TIMEOUT_VARIABLE).ok().filter(|text| !text.is_empty()) {
             None => TIMEOUT_DEFAULT,
-            Some(text) => (text.trim().parse::<SignedDuration>().ok().filter(SignedDuration::is_positive))
-                .map(|timeout| timeout.unsigned_abs().min(TIMEOUT_MAX))
-                .ok_or_else(|| {
-                    invalid(format!("{TIMEOUT_VARIABLE}: invalid duration {text:?}: expected for example 30s or 5m"))
-                })?,
+            Some(text) => match text.trim().parse::<SignedDuration>() {
+                Ok(timeout) if timeout.is_positive() => timeout.unsigned_abs().min(TIMEOUT_MAX),
+                _ => {
+                    let why = format!("{TIMEOUT_VARIABLE}: invalid duration {text:?}: expected for example 30s or 5m");
+                    return Err(invalid(why));
+                }
+            },
         };
         Ok(Self { timeout, certificates: Vec::new() })
     }

@@ -61,11 +61,18 @@ enum WriteOutcome {
     WrittenByOther,
 }
 
-/// Splits `SCHEME://BUCKET/PREFIX` into these three. Returns `None` if it is not the address of a bucket.
-pub(super) fn split_address(address: &str) -> Option<(&str, &str, &str)> {
+/// The parts of `SCHEME://NAME/PREFIX`.
+pub(super) struct BucketAddress<'a> {
+    pub(super) scheme: &'a str,
+    pub(super) name: &'a str,
+    pub(super) prefix: &'a str,
+}
+
+/// Splits an address into its parts. Returns `None` if it is not the address of a bucket.
+pub(super) fn split_address(address: &str) -> Option<BucketAddress<'_>> {
     let (scheme, rest) = address.split_once("://").filter(|(scheme, _)| SCHEMES.contains(scheme))?;
-    let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-    Some((scheme, bucket, prefix.trim_end_matches('/')))
+    let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+    Some(BucketAddress { scheme, name, prefix: prefix.trim_end_matches('/') })
 }
 
 impl Bucket {
@@ -77,7 +84,8 @@ impl Bucket {
         let connector = StorageConnector::from_environment()?;
         let retry = connector.retry_config();
         let retry_timeout = retry.retry_timeout;
-        let (mut checksum_builder, mut credentials_hint) = (None, None);
+        let mut checksum_builder = None;
+        let mut credentials_hint = None;
         let store: Arc<dyn ObjectStore> = match scheme {
             "gs" => {
                 let builder = GoogleCloudStorageBuilder::from_env().with_bucket_name(name);
@@ -231,11 +239,16 @@ impl Bucket {
     pub(super) fn explain(&self, error: &Error) -> io::Error {
         let mut text = without_xml(&error.to_string());
         let cause = std::iter::successors(error.source(), |&error| error.source()).last();
-        if let Some(cause) = cause.map(|cause| without_xml(&cause.to_string())).filter(|cause| !text.contains(cause)) {
-            text = format!("{text}: {cause}");
+        if let Some(cause) = cause {
+            let cause = without_xml(&cause.to_string());
+            if !text.contains(&cause) {
+                text = format!("{text}: {cause}");
+            }
         }
         // The path of all requests to the instance metadata service.
-        if let Some(hint) = self.credentials_hint.as_ref().filter(|_| text.contains("/latest/")) {
+        if let Some(hint) = &self.credentials_hint
+            && text.contains("/latest/")
+        {
             text = format!("{hint}; the instance metadata service gave none either: {text}");
         }
         let kind = match error {
@@ -276,7 +289,7 @@ fn refuses_condition(error: &Error) -> bool {
     // S3 reports a connection that was silent for too long with the status 400, too.
     matches!(error, Error::NotImplemented { .. } | Error::Precondition { .. })
         || text.contains("501 Not Implemented")
-        || text.contains("400 Bad Request") && !text.contains("RequestTimeout")
+        || (text.contains("400 Bad Request") && !text.contains("RequestTimeout"))
 }
 
 fn asks_for_checksum(error: &Error) -> bool {

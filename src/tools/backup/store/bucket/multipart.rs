@@ -25,7 +25,8 @@ pub(in super::super) struct ObjectUpload {
 impl ObjectUpload {
     /// Nothing is sent until more than `piece_bytes` were written.
     pub(in super::super) fn new(bucket: &Arc<Bucket>, folder: Path, name: &str, piece_bytes: usize) -> Self {
-        let (bucket, name) = (Arc::clone(bucket), name.to_owned());
+        let bucket = Arc::clone(bucket);
+        let name = name.to_owned();
         Self { bucket, folder, name, piece_bytes, piece: Vec::new(), sent: 0, multipart: None }
     }
 
