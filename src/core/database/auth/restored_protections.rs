@@ -130,6 +130,12 @@ impl ProtectionChoice<'_> {
     }
 
     /// The file `sharedSettings` for each restored server. `None` if the restored database already has the right protections.
+    ///
+    /// | Preferred to the target's protections | Protections that apply | Protections that they overrule |
+    /// |---|---|---|
+    /// | the newest of the source | the newest of the source | the restored ones |
+    /// | only the restored ones | the restored ones | the newest of the source |
+    /// | neither | the target's | the restored ones, and the newest of the source |
     #[must_use]
     pub fn file(&self) -> Option<SavedSettings> {
         let newest = self.newest_of_source();
@@ -150,12 +156,17 @@ impl ProtectionChoice<'_> {
 }
 
 /// Keeps the `newest` protections of the source in place of the `restored` ones.
+///
+/// | The restored protections | What lets the kept ones supersede them |
+/// |---|---|
+/// | were not made from `newest` | The kept history includes the restored version, so it is the later one. |
+/// | were made from `newest` | The kept history cannot be the later one, so `replaces` names the restored version. |
 fn keep_from_source(newest: &SavedSettings, restored: &SavedSettings) -> KeptProtections {
-    // They replace no version of the target, so that they yield to what another host has kept.
+    // The kept protections replace no version of the target, so that they yield to what another host has kept.
     let mut kept = KeptProtections::new(&newest.values, &newest.history, &[&ProtectionHistory::default()]);
     kept.history.overrule(restored.history.current());
     if restored.history.includes(&newest.history) {
-        // A data directory has kept them in place of a database that was made from them.
+        // A data directory has kept `newest` in place of a database whose protections were made from `newest`.
         kept.replaces.push(restored.history.current());
     }
     kept

@@ -114,6 +114,7 @@ impl<W: Write> SnappyWriter<W> {
     fn begin(mut out: W) -> io::Result<Self> {
         let mut header = Vec::with_capacity(SNAPPY_HEADER_LENGTH);
         header.put_slice(SNAPPY_MAGIC);
+        // The version that is written, and the oldest one that is compatible with it.
         header.put_i32(SNAPPY_VERSION);
         header.put_i32(SNAPPY_VERSION);
         out.write_all(&header)?;
@@ -122,7 +123,8 @@ impl<W: Write> SnappyWriter<W> {
 
     fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
-            let (head, rest) = bytes.split_at(bytes.len().min(SNAPPY_BLOCK_BYTES - self.pending.len()));
+            let room = SNAPPY_BLOCK_BYTES - self.pending.len();
+            let (head, rest) = bytes.split_at(bytes.len().min(room));
             self.pending.extend_from_slice(head);
             bytes = rest;
             if self.pending.len() == SNAPPY_BLOCK_BYTES {
@@ -167,7 +169,8 @@ impl<R: Read> SnappyReader<R> {
         let mut header = [0; SNAPPY_HEADER_LENGTH];
         self.source.read_exact(&mut header)?;
         let Some(mut versions) = header.strip_prefix(SNAPPY_MAGIC) else { return Err(invalid("no snappy header")) };
-        let (_written, compatible) = (versions.get_i32(), versions.get_i32());
+        let _written = versions.get_i32();
+        let compatible = versions.get_i32();
         if compatible > SNAPPY_VERSION {
             return Err(invalid("a newer version of the snappy framing"));
         }
@@ -188,7 +191,8 @@ impl<R: Read> SnappyReader<R> {
         let length = bounded(u32::from_be_bytes(prefix) as usize)?;
         self.compressed.resize(length, 0);
         self.source.read_exact(&mut self.compressed)?;
-        self.plain.resize(bounded(snap::raw::decompress_len(&self.compressed).map_err(invalid)?)?, 0);
+        let plain_length = snap::raw::decompress_len(&self.compressed).map_err(invalid)?;
+        self.plain.resize(bounded(plain_length)?, 0);
         self.decoder.decompress(&self.compressed, &mut self.plain).map_err(invalid)?;
         self.taken = 0;
         Ok(true)

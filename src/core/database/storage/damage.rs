@@ -58,14 +58,16 @@ pub(super) fn is_media_error(error: &io::Error) -> bool {
 /// Whether the log has a good record at `offset`, however long it is.
 pub(super) fn is_intact_record(disk: &dyn Disk, file: &str, offset: u64) -> io::Result<bool> {
     let left = disk.size(Dir::Logs, file)?.saturating_sub(offset);
-    let (mut source, mut prefix) = (disk.open(Dir::Logs, file, offset)?, Vec::new());
+    let mut source = disk.open(Dir::Logs, file, offset)?;
+    let mut prefix = Vec::new();
     source.by_ref().take(PREFIX_LENGTH as u64).read_to_end(&mut prefix)?;
-    let Some((expected, length, _)) = split_prefix(&prefix) else { return Ok(false) };
-    let mut length = u32::from_be_bytes(length) as usize;
+    let Some(SplitRecord { checksum: expected, length, .. }) = split_prefix(&prefix) else { return Ok(false) };
+    let mut length = length as usize;
     if length as u64 + RECORD_OVERHEAD as u64 > left {
         return Ok(false);
     }
-    let (mut sum, mut buffer) = (simd_adler32::Adler32::new(), vec![0; 64 << 10]);
+    let mut sum = simd_adler32::Adler32::new();
+    let mut buffer = vec![0; 64 << 10];
     while length > 0 {
         let chunk = &mut buffer[..length.min(64 << 10)];
         source.read_exact(chunk)?;
@@ -80,7 +82,10 @@ pub(super) fn is_intact_record(disk: &dyn Disk, file: &str, offset: u64) -> io::
 /// lacks whole sectors or its end, so such a record was complete once, and may have been acknowledged.
 pub(super) fn altered_txn(disk: &dyn Disk, file: &str, offset: u64, body_bytes_max: usize) -> io::Result<Option<Zxid>> {
     let record = read_record(disk, file, offset, body_bytes_max)?;
-    Ok(original_zxid(&record).filter(|_| !lacks_first_sector(&record, offset)))
+    if lacks_first_sector(&record, offset) {
+        return Ok(None);
+    }
+    Ok(original_zxid(&record))
 }
 
 /// Whether a sector that was never written explains the bad record, or the bad file header, at `offset`. Such a sector reads as
@@ -88,18 +93,21 @@ pub(super) fn altered_txn(disk: &dyn Disk, file: &str, offset: u64, body_bytes_m
 pub(super) fn has_unwritten_sector(
     disk: &dyn Disk,
     file: &str,
-    (offset, next): (u64, u64),
+    offset: u64,
+    next: u64,
     body_bytes_max: usize,
 ) -> io::Result<bool> {
     let record = read_record(disk, file, offset, body_bytes_max.saturating_add(SECTOR))?;
     if lacks_first_sector(&record, offset) {
         return Ok(true);
     }
-    let length = split_prefix(&record).map_or(0, |(_, length, _)| u64::from(u32::from_be_bytes(length)));
-    let length = (length + RECORD_OVERHEAD as u64).min(next.saturating_sub(offset));
-    let mut starts = (rest_of_sector(offset)..record.len()).step_by(SECTOR).take_while(|at| (*at as u64) < length);
-    // The data of a znode may fill a sector with zeros too.
-    Ok(starts.any(|at| begins_with_zeros(&record[at..], SECTOR)) && original_zxid(&record).is_none())
+    let body_length = split_prefix(&record).map_or(0, |split| u64::from(split.length));
+    let bad_bytes = (body_length + RECORD_OVERHEAD as u64).min(next.saturating_sub(offset));
+    let sector_starts = (rest_of_sector(offset)..record.len()).step_by(SECTOR);
+    let mut starts_in_record = sector_starts.take_while(|at| (*at as u64) < bad_bytes);
+    let has_sector_of_zeros = starts_in_record.any(|at| begins_with_zeros(&record[at..], SECTOR));
+    // The data of a znode may fill a sector with zeros too. So a record in which a single byte has changed does not count.
+    Ok(has_sector_of_zeros && original_zxid(&record).is_none())
 }
 
 fn lacks_first_sector(record: &[u8], offset: u64) -> bool {
@@ -120,11 +128,13 @@ fn begins_with_zeros(bytes: &[u8], count: usize) -> bool {
 pub(super) fn mend_end_byte(disk: &dyn Disk, error: &RecoveryError, body_bytes_max: usize) -> io::Result<bool> {
     let RecoveryError::Log(LogError { file, offset, fault: LogFault::Altered }) = error else { return Ok(false) };
     let record = read_record(disk, file, *offset, body_bytes_max)?;
-    let Some((expected, length, rest)) = split_prefix(&record) else { return Ok(false) };
-    let body = rest.get(..u32::from_be_bytes(length) as usize);
-    let Some(body) = body.filter(|body| u64::from(simd_adler32::adler32(body)) == expected) else { return Ok(false) };
-    let mut intact =
-        disk.open(Dir::Logs, file, 0)?.take(offset + (PREFIX_LENGTH + body.len()) as u64).chain(&[END][..]);
+    let Some(SplitRecord { checksum: expected, length, rest }) = split_prefix(&record) else { return Ok(false) };
+    let Some(body) = rest.get(..length as usize) else { return Ok(false) };
+    if u64::from(simd_adler32::adler32(&body)) != expected {
+        return Ok(false);
+    }
+    let end_byte_at = offset + (PREFIX_LENGTH + body.len()) as u64;
+    let mut intact = disk.open(Dir::Logs, file, 0)?.take(end_byte_at).chain(&[END][..]);
     disk.replace(Dir::Logs, file, &mut |out| io::copy(&mut intact, out).map(drop))?;
     Ok(true)
 }
@@ -136,35 +146,53 @@ fn read_record(disk: &dyn Disk, file: &str, offset: u64, body_bytes_max: usize) 
     Ok(bytes)
 }
 
-fn split_prefix(record: &[u8]) -> Option<(u64, [u8; 4], &[u8])> {
+/// The bytes of a record that may be damaged.
+struct SplitRecord<'a> {
+    checksum: u64,
+    /// The length that the record claims for its body.
+    length: u32,
+    /// All bytes after the length.
+    rest: &'a [u8],
+}
+
+fn split_prefix(record: &[u8]) -> Option<SplitRecord<'_>> {
     let (checksum, rest) = record.split_first_chunk()?;
     let (length, rest) = rest.split_first_chunk()?;
-    Some((u64::from_be_bytes(*checksum), *length, rest))
+    Some(SplitRecord { checksum: u64::from_be_bytes(*checksum), length: u32::from_be_bytes(*length), rest })
 }
 
 /// The highest zxid that a record can have had before one of its bytes changed.
 fn original_zxid(record: &[u8]) -> Option<Zxid> {
-    let (expected, length, rest) = split_prefix(record)?;
+    let SplitRecord { checksum: expected, length, rest } = split_prefix(record)?;
     let zxid = i64::from_be_bytes(*rest.get(ZXID_AT..)?.first_chunk()?);
     let checksum = |body: &[u8]| u64::from(simd_adler32::adler32(&body));
-    let body_and_end = |length| {
-        let (body, after) = rest.split_at_checked(u32::from_be_bytes(length) as usize)?;
-        Some((body, *after.first()?)).filter(|_| !body.is_empty())
+    let body_and_end = |length: u32| {
+        let (body, after) = rest.split_at_checked(length as usize)?;
+        let end = *after.first()?;
+        if body.is_empty() { None } else { Some((body, end)) }
     };
-    let is_good_with = |at: usize, byte| {
-        let mut length = length;
-        length[at] = byte;
-        body_and_end(length).is_some_and(|(body, end)| end == END && checksum(body) == expected)
+
+    // The changed byte may be in the length.
+    let is_good_with = |at: usize, byte: u8| {
+        let mut other_length = length.to_be_bytes();
+        other_length[at] = byte;
+        body_and_end(u32::from_be_bytes(other_length))
+            .is_some_and(|(body, end)| end == END && checksum(body) == expected)
     };
-    if (0..length.len()).any(|at| (0..=u8::MAX).any(|byte| is_good_with(at, byte))) {
+    if (0..size_of::<u32>()).any(|at| (0..=u8::MAX).any(|byte| is_good_with(at, byte))) {
         return Some(Zxid(zxid));
     }
+
+    // It may be the end byte. A zero there is what an interrupted write leaves.
     let (body, end) = body_and_end(length)?;
     let found = checksum(body);
     if end != END {
-        return (end != 0 && found == expected).then_some(Zxid(zxid));
+        let only_end_changed = end != 0 && found == expected;
+        return only_end_changed.then_some(Zxid(zxid));
     }
-    let with_byte = |(at, byte): (usize, u8)| {
+
+    // It may be in the checksum, or in the body, where it can be a part of the zxid.
+    let zxid_with_byte = |(at, byte): (usize, u8)| {
         let mut bytes = zxid.to_be_bytes();
         if let Some(changed) = at.checked_sub(ZXID_AT).and_then(|at| bytes.get_mut(at)) {
             *changed = byte;
@@ -172,7 +200,8 @@ fn original_zxid(record: &[u8]) -> Option<Zxid> {
         i64::from_be_bytes(bytes)
     };
     let if_checksum_changed = differs_in_one_byte(&found.to_be_bytes(), &expected.to_be_bytes()).then_some(zxid);
-    corrections(body, found, expected).map(with_byte).chain(if_checksum_changed).max().map(Zxid)
+    let if_body_changed = corrections(body, found, expected).map(zxid_with_byte);
+    if_body_changed.chain(if_checksum_changed).max().map(Zxid)
 }
 
 /// The changes of one byte that give `body` the checksum `expected`: position and value. Adding d to the n-th byte from the end
@@ -180,12 +209,17 @@ fn original_zxid(record: &[u8]) -> Option<Zxid> {
 fn corrections(body: &[u8], found: u64, expected: u64) -> impl Iterator<Item = (usize, u8)> {
     let half = |sum: u64, shift: u32| i64::from((sum >> shift) as u16);
     let difference = |shift| (half(expected, shift) - half(found, shift)).rem_euclid(ADLER_MODULUS);
-    let (lower, upper) = (difference(0), difference(16));
+    let lower = difference(0);
+    let upper = difference(16);
     let added = if lower > ADLER_MODULUS / 2 { lower - ADLER_MODULUS } else { lower };
     let is_possible = added != 0 && u32::try_from(expected).is_ok();
     body.iter().enumerate().rev().zip(1..).filter_map(move |((at, byte), from_end): (_, i64)| {
         let fits = is_possible && (added * from_end).rem_euclid(ADLER_MODULUS) == upper;
-        Some((at, u8::try_from(i64::from(*byte) + added).ok().filter(|_| fits)?))
+        if !fits {
+            return None;
+        }
+        let corrected = u8::try_from(i64::from(*byte) + added).ok()?;
+        Some((at, corrected))
     })
 }
 
@@ -207,12 +241,13 @@ pub(super) fn is_altered_snapshot(disk: &dyn Disk, file: &SnapshotFile) -> io::R
     if !differs_in_one_byte(&found, expected) {
         return Ok(false);
     }
+    if file.compression != Compression::Plain {
+        return Ok(true);
+    }
     // A truncated file can end with similar bytes, but not behind a checksum.
-    Ok(file.compression != Compression::Plain
-        || matches!(
-            read_snapshot(disk.open(Dir::Snapshots, &file.name, 0)?, file.compression, &file.name, &mut Discard),
-            Err(SnapshotError { fault: SnapshotFault::Checksum { .. }, .. })
-        ))
+    let source = disk.open(Dir::Snapshots, &file.name, 0)?;
+    let read = read_snapshot(source, file.compression, &file.name, &mut Discard);
+    Ok(matches!(read, Err(SnapshotError { fault: SnapshotFault::Checksum { .. }, .. })))
 }
 
 #[cfg(test)]

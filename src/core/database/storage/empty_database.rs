@@ -26,7 +26,8 @@ pub(super) fn may_vote_empty(disk: &dyn Disk, has_marker: bool) -> io::Result<bo
         // `open_epochs` reports the damage.
         _ => return Ok(false),
     };
-    if current >= 0 && accepted > 0 || disk.names(Dir::Snapshots)?.iter().any(|name| name == INITIALIZED_FILE) {
+    let has_accepted_an_epoch = current >= 0 && accepted > 0;
+    if has_accepted_an_epoch || disk.names(Dir::Snapshots)?.iter().any(|name| name == INITIALIZED_FILE) {
         return Ok(true);
     }
     // The member will accept an epoch before it has the leader's database. A crash then must not give it its vote.

@@ -130,7 +130,8 @@ pub fn open_epochs(disk: &dyn Disk, last_zxid: Zxid) -> Result<Epochs, EpochErro
 /// does not need them: if they cannot be read, the epoch of the last txn is used.
 #[must_use]
 pub fn standalone_epochs(disk: &dyn Disk, last_zxid: Zxid) -> Epochs {
-    let current = read_epoch(disk, EpochFile::Current).ok().flatten().unwrap_or(0).max(last_zxid.epoch());
+    let in_file = read_epoch(disk, EpochFile::Current).ok().flatten().unwrap_or(0);
+    let current = in_file.max(last_zxid.epoch());
     Epochs { current, accepted: current }
 }
 
@@ -147,12 +148,13 @@ pub fn read_epoch(disk: &dyn Disk, file: EpochFile) -> Result<Option<Epoch>, Epo
 /// # Errors
 /// [`EpochError::Io`].
 pub fn write_epoch(disk: &dyn Disk, file: EpochFile, epoch: Epoch) -> Result<(), EpochError> {
-    let (name, text) = (file.name(), epoch.to_string());
+    let name = file.name();
+    let text = epoch.to_string();
     // If only the last digit changes, a crash cannot tear the file, and one flush does instead of two.
     let is_alike = |old: Vec<u8>| old.len() == text.len() && old.starts_with(&text.as_bytes()[..text.len() - 1]);
-    let written = if read_if_exists(disk, Dir::Snapshots, name).ok().flatten().is_some_and(is_alike)
-        && disk.overwrite(Dir::Snapshots, name, text.as_bytes()).is_ok()
-    {
+    let may_overwrite = read_if_exists(disk, Dir::Snapshots, name).ok().flatten().is_some_and(is_alike);
+    let is_overwritten = may_overwrite && disk.overwrite(Dir::Snapshots, name, text.as_bytes()).is_ok();
+    let written = if is_overwritten {
         disk.sync_file(Dir::Snapshots, name)
     } else {
         disk.replace(Dir::Snapshots, name, &mut |out| out.write_all(text.as_bytes())).map(drop)

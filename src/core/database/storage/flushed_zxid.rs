@@ -26,34 +26,49 @@ pub(super) enum Flushed {
     UpTo(LastLogged),
 }
 
+/// The content of an intact file.
+struct FlushedRecord {
+    zxid: Zxid,
+    epoch: Epoch,
+    /// The [`Disk::identity`] of the file into which this was written.
+    identity: u64,
+}
+
 /// The text always has the same length, so that it can be overwritten in place.
 fn text(zxid: Zxid, epoch: Epoch, identity: u64) -> String {
     let fields = format!("0x{:016x} {epoch:010} {identity:020}", zxid.0);
     format!("{fields} {:08x}\n", crc32fast::hash(fields.as_bytes()))
 }
 
-fn parse(found: &str) -> Option<(Zxid, Epoch, u64)> {
+fn parse(found: &str) -> Option<FlushedRecord> {
     let mut fields = found.split(' ');
-    let (zxid, epoch, identity) =
-        (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-    (found == text(zxid, epoch, identity)).then_some((zxid, epoch, identity))
+    let zxid: Zxid = fields.next()?.parse().ok()?;
+    let epoch: Epoch = fields.next()?.parse().ok()?;
+    let identity: u64 = fields.next()?.parse().ok()?;
+    // This compares the checksum too.
+    if found != text(zxid, epoch, identity) {
+        return None;
+    }
+    Some(FlushedRecord { zxid, epoch, identity })
 }
 
 pub(super) fn read_flushed(disk: &dyn Disk) -> io::Result<Flushed> {
     let bytes = read_if_exists(disk, Dir::Logs, FLUSHED_FILE)?.unwrap_or_default();
-    Ok(match parse(&String::from_utf8_lossy(&bytes)) {
-        None => Flushed::Unknown,
-        Some((.., identity)) if identity != disk.identity(Dir::Logs, FLUSHED_FILE)? => Flushed::Copied,
-        Some((zxid, epoch, _)) => Flushed::UpTo(LastLogged { zxid, epoch, data_log_dir: String::new() }),
-    })
+    let Some(record) = parse(&String::from_utf8_lossy(&bytes)) else { return Ok(Flushed::Unknown) };
+    if record.identity != disk.identity(Dir::Logs, FLUSHED_FILE)? {
+        return Ok(Flushed::Copied);
+    }
+    Ok(Flushed::UpTo(LastLogged { zxid: record.zxid, epoch: record.epoch, data_log_dir: String::new() }))
 }
 
 /// Whether the server was interrupted, and neither this file nor `lastLoggedZxid` records a flush of a txn after `last`. Without
 /// the file nothing shows how far the log was flushed, as in the directories of an Apache server, so all of it counts as flushed.
 pub(super) fn may_be_unflushed_after(disk: &dyn Disk, last: Zxid) -> io::Result<bool> {
     let Some(bytes) = read_if_exists(disk, Dir::Logs, FLUSHED_FILE)? else { return Ok(false) };
-    let flushed = parse(&String::from_utf8_lossy(&bytes)).map(|(zxid, ..)| zxid);
-    Ok(flushed.max(read_last_logged(disk)?.last.map(|logged| logged.zxid)) <= Some(last))
+    let flushed = parse(&String::from_utf8_lossy(&bytes)).map(|record| record.zxid);
+    let logged = read_last_logged(disk)?.last.map(|logged| logged.zxid);
+    let last_recorded = flushed.max(logged);
+    Ok(last_recorded.is_none_or(|zxid| zxid <= last))
 }
 
 /// Creates the file if it is missing, so that it survives a power cut. A server calls this before it appends to the log, and only if

@@ -36,7 +36,9 @@ impl BackupEnd {
     /// Returns `None` if the file is missing, damaged or unreadable.
     #[must_use]
     pub fn read(disk: &dyn Disk) -> Option<Self> {
-        Self::parse(&String::from_utf8(read_if_exists(disk, Dir::Snapshots, LAST_BACKUP_FILE).ok()??).ok()?)
+        let Ok(Some(bytes)) = read_if_exists(disk, Dir::Snapshots, LAST_BACKUP_FILE) else { return None };
+        let text = String::from_utf8(bytes).ok()?;
+        Self::parse(&text)
     }
 
     fn parse(text: &str) -> Option<Self> {

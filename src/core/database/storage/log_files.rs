@@ -104,7 +104,9 @@ pub fn files_to_replay(disk: &dyn Disk, done: Zxid) -> io::Result<(Vec<LogFile>,
 /// server the counter rolls over into the next epoch, and does not skip 0.
 #[must_use]
 pub fn follows(previous: Zxid, next: Zxid) -> bool {
-    previous.0.checked_add(1) == Some(next.0) || (next.epoch() > previous.epoch() && next.counter() == 1)
+    let is_next_zxid = previous.0.checked_add(1) == Some(next.0);
+    let begins_later_epoch = next.epoch() > previous.epoch() && next.counter() == 1;
+    is_next_zxid || begins_later_epoch
 }
 
 /// How the last file of the log ends.
@@ -139,6 +141,7 @@ pub struct LogWalk<'d> {
     all_files: &'d [LogFile],
     /// The files after the current one.
     files: slice::Iter<'d, LogFile>,
+    /// `None` until a txn is out of order.
     earlier: Option<EarlierRecords>,
     reader: Option<LogReader<Box<dyn Read + Send>>>,
     file: String,
@@ -236,7 +239,11 @@ impl<'d> LogWalk<'d> {
     /// and is damaged now. Unlike the trace of a crash, that txn may have been acknowledged.
     #[must_use]
     pub fn altered_tail(&self) -> Option<LogError> {
-        self.tail.as_ref().filter(|_| self.is_tail_altered).map(|tail| LogFault::Altered.at(&tail.file, tail.offset))
+        if !self.is_tail_altered {
+            return None;
+        }
+        let tail = self.tail.as_ref()?;
+        Some(LogFault::Altered.at(&tail.file, tail.offset))
     }
 
     /// The start of the first damage that was skipped in the first file, in bytes.
@@ -245,6 +252,7 @@ impl<'d> LogWalk<'d> {
         self.skipped_damage
     }
 
+    /// Opens the next file. Returns false if the log has ended.
     fn open_next(&mut self) -> Result<bool, LogError> {
         let Some(file) = self.files.next() else { return Ok(false) };
         self.file.clone_from(&file.name);
@@ -254,7 +262,8 @@ impl<'d> LogWalk<'d> {
         let reader = match LogReader::open(open(0)?, &file.name, self.body_bytes_max) {
             // With `forceSync=no` a file gets its name before its first sector is flushed.
             Err(LogError { fault: LogFault::Header { .. }, .. }) if self.is_reordered(0, 0)? => {
-                return Ok(self.end_file(0, TailKind::Reordered, false));
+                self.end_file(0, TailKind::Reordered);
+                return Ok(false);
             }
             Err(error @ LogError { fault: LogFault::Header { .. }, .. }) if self.is_in_skipped_part() => {
                 let offset = HEADER_LENGTH as u64;
@@ -275,7 +284,7 @@ impl<'d> LogWalk<'d> {
         let io = |error| LogFault::Io(error).at(&self.file, offset);
         Ok(self.is_after_crash
             && self.files.len() == 0
-            && has_unwritten_sector(self.disk, &self.file, (offset, next), self.body_bytes_max).map_err(io)?
+            && has_unwritten_sector(self.disk, &self.file, offset, next, self.body_bytes_max).map_err(io)?
             && may_be_unflushed_after(self.disk, self.done).map_err(io)?)
     }
 
@@ -287,22 +296,32 @@ impl<'d> LogWalk<'d> {
     /// Returns `None` at the end of the file.
     fn next_in_file(&mut self) -> Result<Option<Zxid>, LogError> {
         let Some(step) = self.reader.as_mut().map(LogReader::advance) else { return Ok(None) };
-        if !matches!(step, Ok(LogStep::Record)) && !self.skip_or_end(step)? {
-            return Ok(None);
+        if !matches!(step, Ok(LogStep::Record)) {
+            let has_skipped_damage = self.skip_or_end(step)?;
+            if !has_skipped_damage {
+                return Ok(None);
+            }
         }
         let Some(reader) = &self.reader else { return Ok(None) };
         let zxid = reader.zxid()?;
-        let is_again = self.highest == Some(zxid) && is_failure(reader.body());
-        let previous = self.highest.filter(|previous| zxid <= *previous && !is_again);
+        let may_share_zxid = self.highest == Some(zxid) && is_failure(reader.body());
+        let out_of_order_after = match self.highest {
+            Some(highest) if zxid <= highest && !may_share_zxid => Some(highest),
+            _ => None,
+        };
         let opened = &self.all_files[..self.all_files.len() - self.files.len()];
-        if previous.is_some() && self.earlier.is_none() {
+        if out_of_order_after.is_some() && self.earlier.is_none() {
             let earlier = EarlierRecords::read(self.disk, opened, reader.offset(), self.body_bytes_max);
             self.earlier = Some(earlier.map_err(|error| reader.fault(error.into()))?);
         }
-        // What comes before the first file is in the snapshot, and its log may be purged.
-        let is_repeat = self.earlier.as_mut().is_some_and(|earlier| earlier.repeats(reader.body()))
-            || opened.first().is_some_and(|first| zxid < first.zxid);
-        if let Some(previous) = previous.filter(|_| !is_repeat) {
+        // Once `earlier` exists it must get every record, also one that is in order.
+        let is_repeat = self.earlier.as_mut().is_some_and(|earlier| earlier.repeats(reader.body()));
+        // What comes before the first file is in the snapshot, and its log may be purged. So it passes for a repeat.
+        let is_before_first_file = opened.first().is_some_and(|first| zxid < first.zxid);
+        if let Some(previous) = out_of_order_after
+            && !is_repeat
+            && !is_before_first_file
+        {
             return Err(reader.fault(LogFault::Order { previous, found: zxid }));
         }
         if zxid > self.done && !follows(self.done, zxid) {
@@ -315,57 +334,76 @@ impl<'d> LogWalk<'d> {
     /// Handles a place without a good record. Returns true if the reader has skipped damage among txns that are not needed, and
     /// false if the file ends here. A damaged record is the end only if no good record follows, or if it was never flushed.
     fn skip_or_end(&mut self, step: Result<LogStep, LogError>) -> Result<bool, LogError> {
-        let (is_last_file, is_skipped) = (self.files.len() == 0, self.is_in_skipped_part());
+        let is_last_file = self.files.len() == 0;
+        let is_skipped = self.is_in_skipped_part();
         let Some(reader) = &mut self.reader else { return Ok(false) };
         let offset = reader.offset();
         let (kind, fault) = match step {
             Ok(LogStep::Torn) => (TailKind::Torn, LogFault::Incomplete),
             // The first txn of the next file shows whether a txn is missing.
-            Ok(_) if !is_last_file => return Ok(self.end_file(offset, TailKind::Clean, false)),
+            Ok(_) if !is_last_file => {
+                self.end_file(offset, TailKind::Clean);
+                return Ok(false);
+            }
             Ok(_) => (TailKind::Hole, LogFault::Hole),
             Err(LogError { fault: fault @ (LogFault::Checksum { .. } | LogFault::Length { .. }), .. }) => {
                 (TailKind::BadRecord, fault)
             }
             Err(error) => return Err(error),
         };
-        match (reader.rest()?, kind) {
-            (Rest::Records, _)
-                if is_skipped && reader.zxid().is_ok_and(|next| next.0 <= self.done.0.saturating_add(1)) =>
-            {
-                self.skipped_damage.get_or_insert(offset);
-                return Ok(true);
-            }
-            (Rest::Records, _) => {
+        match reader.rest()? {
+            Rest::Records => {
+                let hides_no_needed_txn =
+                    is_skipped && reader.zxid().is_ok_and(|next| next.0 <= self.done.0.saturating_add(1));
+                if hides_no_needed_txn {
+                    self.skipped_damage.get_or_insert(offset);
+                    return Ok(true);
+                }
+                let next = reader.offset();
                 // Zeros cannot make a length too large.
-                let (next, is_too_long) = (reader.offset(), matches!(fault, LogFault::Length { .. }));
+                let is_too_long = matches!(fault, LogFault::Length { .. });
                 if is_too_long || !self.is_reordered(offset, next)? {
                     return Err(fault.at(&self.file, offset));
                 }
-                return Ok(self.end_file(offset, TailKind::Reordered, false));
+                self.end_file(offset, TailKind::Reordered);
             }
-            (Rest::Padding, TailKind::Hole) => return Ok(self.end_file(offset, TailKind::Clean, false)),
-            (Rest::Garbage, TailKind::Hole) => return Ok(self.end_file(offset, kind, false)),
-            (Rest::Padding | Rest::Garbage, _) => {}
+            Rest::Padding if kind == TailKind::Hole => self.end_file(offset, TailKind::Clean),
+            Rest::Garbage if kind == TailKind::Hole => self.end_file(offset, TailKind::Hole),
+            Rest::Padding | Rest::Garbage => self.end_at_bad_record(offset, kind, fault)?,
         }
-        let io = |error| LogFault::Io(error).at(&self.file, offset);
-        let is_too_long =
-            matches!(fault, LogFault::Length { .. }) && is_intact_record(self.disk, &self.file, offset).map_err(io)?;
-        let altered = altered_txn(self.disk, &self.file, offset, self.body_bytes_max).map_err(io)?;
-        if is_too_long || !is_last_file && kind == TailKind::BadRecord && altered.is_none_or(|zxid| zxid > self.done) {
-            return Err(fault.at(&self.file, offset));
-        }
-        let is_needed = altered.is_some_and(|zxid| zxid > self.done);
-        // If the next file begins an epoch, its first zxid would not show that this txn is missing.
-        if !is_last_file && is_needed {
-            return Err(LogFault::Altered.at(&self.file, offset));
-        }
-        Ok(self.end_file(offset, kind, is_needed))
+        Ok(false)
     }
 
-    /// Notes how the current file ends. Returns false: there is no further record.
-    fn end_file(&mut self, offset: u64, kind: TailKind, is_altered: bool) -> bool {
-        (self.tail, self.is_tail_altered) = (Some(Tail { file: self.file.clone(), offset, kind }), is_altered);
-        false
+    /// Ends the current file at a torn or damaged record that no good one follows, or refuses to give that record up.
+    fn end_at_bad_record(&mut self, offset: u64, kind: TailKind, fault: LogFault) -> Result<(), LogError> {
+        let io = |error| LogFault::Io(error).at(&self.file, offset);
+        let is_only_too_long =
+            matches!(fault, LogFault::Length { .. }) && is_intact_record(self.disk, &self.file, offset).map_err(io)?;
+        let altered = altered_txn(self.disk, &self.file, offset, self.body_bytes_max).map_err(io)?;
+        if is_only_too_long {
+            return Err(fault.at(&self.file, offset));
+        }
+        let is_altered_and_needed = altered.is_some_and(|zxid| zxid > self.done);
+        let is_last_file = self.files.len() == 0;
+        if !is_last_file {
+            let may_be_needed = altered.is_none() || is_altered_and_needed;
+            if kind == TailKind::BadRecord && may_be_needed {
+                return Err(fault.at(&self.file, offset));
+            }
+            // If the next file begins an epoch, its first zxid would not show that this txn is missing.
+            if is_altered_and_needed {
+                return Err(LogFault::Altered.at(&self.file, offset));
+            }
+        }
+        self.end_file(offset, kind);
+        self.is_tail_altered = is_altered_and_needed;
+        Ok(())
+    }
+
+    /// Notes how the current file ends.
+    fn end_file(&mut self, offset: u64, kind: TailKind) {
+        self.tail = Some(Tail { file: self.file.clone(), offset, kind });
+        self.is_tail_altered = false;
     }
 }
 

@@ -23,7 +23,8 @@ fn any_sectors_after_the_last_flush_may_be_missing() {
         // The record may be exact, lag, or be empty.
         write_flushed(&disk, Zxid(flushed - lost % 3)).expect("memory");
         let written = disk.get(Dir::Logs, &name).expect("a log");
-        let is_lost = |at: usize| at >= end_of(flushed) && lost >> (at / 512) & 1 == 1;
+        // `lost` has a bit for each sector.
+        let is_lost = |at: usize| at >= end_of(flushed) && (lost >> (at / 512)) & 1 == 1;
         let stored: Vec<_> = written.iter().enumerate().map(|(at, byte)| if is_lost(at) { 0 } else { *byte }).collect();
         let last = (1..=60).take_while(|zxid| stored[..end_of(*zxid)] == written[..end_of(*zxid)]).last();
         disk.put(Dir::Logs, &name, stored);

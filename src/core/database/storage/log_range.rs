@@ -27,7 +27,7 @@ pub fn read_txns_between(
     let before = Zxid(from.0.saturating_sub(1));
     let io = |error| LogFault::Io(error).at("the log", 0);
     let snapshots = list_snapshots(disk).map_err(io)?;
-    let leads = |previous: Zxid, next: Zxid| {
+    let hides_no_gap = |previous: Zxid, next: Zxid| {
         let is_between = |zxid: Zxid| previous < zxid && zxid <= next;
         previous.epoch() == next.epoch() || !snapshots.iter().any(|file| is_between(file.zxid))
     };
@@ -36,13 +36,19 @@ pub fn read_txns_between(
         return Ok(None);
     }
     let mut walk = LogWalk::new(disk, &files, before, body_bytes_max);
-    let (mut txns, mut bytes, mut last) = (Vec::new(), 0, None);
+    let mut txns = Vec::new();
+    let mut bytes = 0;
+    let mut last = None;
+    // The beginning of an epoch is no txn, so the log need not have it.
+    let from_is_txn = from.counter() != 0;
     while let Some(zxid) = walk.advance()? {
         if zxid >= until {
             break;
         }
         if zxid > from {
-            if last.is_none() && from.counter() != 0 || !leads(last.unwrap_or(from), zxid) {
+            let lacks_from = from_is_txn && last.is_none();
+            let previous = last.unwrap_or(from);
+            if lacks_from || !hides_no_gap(previous, zxid) {
                 return Ok(None);
             }
             bytes += walk.body().len() as u64;
@@ -56,9 +62,13 @@ pub fn read_txns_between(
     if let Some(error) = walk.altered_tail() {
         return Err(error);
     }
+    let lacks_from = from_is_txn && last.is_none();
     let end = last.unwrap_or(from);
-    let reaches = follows(end, until) && leads(end, until) && (last.is_some() || from.counter() == 0);
-    Ok(reaches.then_some(txns))
+    let reaches_until = follows(end, until) && hides_no_gap(end, until);
+    if lacks_from || !reaches_until {
+        return Ok(None);
+    }
+    Ok(Some(txns))
 }
 
 #[cfg(test)]
@@ -72,10 +82,12 @@ mod tests {
     use crate::wire::txn::{Txn, TxnHeader};
 
     fn log(zxids: &[(i32, u32)]) -> MemoryDisk {
-        let (disk, mut file) = (MemoryDisk::new(), Vec::new());
+        let disk = MemoryDisk::new();
+        let mut file = Vec::new();
         put_header(&mut file);
         for (epoch, counter) in zxids {
-            let (zxid, mut body) = (Zxid::new(*epoch, *counter), Vec::new());
+            let zxid = Zxid::new(*epoch, *counter);
+            let mut body = Vec::new();
             TxnHeader { session: SessionId(1), cxid: 1, zxid, time_ms: 1, op: OpCode::ERROR }.encode(&mut body);
             Txn::Error(ErrorCode::NO_NODE).encode(OpCode::ERROR, &mut body);
             put_record(&mut file, &body);
@@ -86,7 +98,8 @@ mod tests {
     }
 
     fn range(disk: &MemoryDisk, from: (i32, u32), until: (i32, u32), bytes_max: u64) -> Option<Vec<(i32, u32)>> {
-        let (from, until) = (Zxid::new(from.0, from.1), Zxid::new(until.0, until.1));
+        let from = Zxid::new(from.0, from.1);
+        let until = Zxid::new(until.0, until.1);
         let txns = read_txns_between(disk, from, until, bytes_max, 1 << 20).expect("a sound log")?;
         Some(txns.iter().map(|(zxid, _)| (zxid.epoch(), zxid.counter())).collect())
     }

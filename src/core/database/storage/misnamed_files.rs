@@ -80,7 +80,8 @@ fn content(disk: &dyn Disk, dir: Dir, name: &str) -> io::Result<Option<DetectedC
         if head.starts_with(compression.magic()) {
             let mut magic = [0; 4];
             compression.reader(disk.open(dir, name, 0)?).read_exact(&mut magic)?;
-            return Ok((magic == Compression::Plain.magic()).then_some(DetectedContent::Snapshot(compression)));
+            let is_snapshot = magic == Compression::Plain.magic();
+            return Ok(is_snapshot.then_some(DetectedContent::Snapshot(compression)));
         }
     }
     Ok(None)
@@ -98,7 +99,10 @@ impl MisnamedFile {
             DetectedContent::Log => {
                 let mut reader = LogReader::open(source, &self.name, usize::MAX >> 1).map_err(io::Error::other)?;
                 match reader.advance().map_err(io::Error::other)? {
-                    LogStep::Record => Ok(Some(LogFile::new(reader.zxid().map_err(io::Error::other)?).name)),
+                    LogStep::Record => {
+                        let first = reader.zxid().map_err(io::Error::other)?;
+                        Ok(Some(LogFile::new(first).name))
+                    }
                     LogStep::End | LogStep::Torn => Ok(None),
                 }
             }
@@ -145,8 +149,9 @@ struct DigestSum(u64);
 impl DigestSum {
     /// The last txn in the snapshot, if its tree is exactly the one after that txn.
     fn zxid(&self, trailer: &Trailer) -> Option<Zxid> {
-        let digest = trailer.digest.filter(|digest| digest.version == TxnDigest::VERSION && digest.tree == self.0)?;
-        (digest.zxid > Zxid::ZERO).then_some(digest.zxid)
+        let digest = trailer.digest?;
+        let is_of_this_tree = digest.version == TxnDigest::VERSION && digest.tree == self.0;
+        if is_of_this_tree && digest.zxid > Zxid::ZERO { Some(digest.zxid) } else { None }
     }
 }
 
@@ -176,7 +181,8 @@ mod tests {
 
     /// The bytes of a snapshot of a new tree, whose trailer names this txn.
     fn snapshot(zxid: Zxid, compression: Compression) -> Vec<u8> {
-        let (disk, mut tree) = (MemoryDisk::new(), Tree::new(TreeOptions::default()));
+        let disk = MemoryDisk::new();
+        let mut tree = Tree::new(TreeOptions::default());
         let mut body = Vec::new();
         tree.begin_walk(1, std::iter::empty(), &mut body);
         assert_eq!(tree.walk(1, usize::MAX, &mut body), WalkProgress::Done);

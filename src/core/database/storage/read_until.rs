@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use super::disk::Disk;
 use super::log_files::{LogWalk, files_to_replay};
-use super::recovery::{LAST, RecoveryError, RecoveryNote, RecoveryTarget, load_snapshot, replay};
+use super::recovery::{LAST, RecoveryError, RecoveryNote, RecoveryTarget, ReplayRange, load_snapshot, replay};
 use super::snapshot::RECORD_BYTES_MAX;
 use super::snapshot_files::SnapshotFile;
 use super::txn_log::{LogError, LogFault};
@@ -37,10 +37,12 @@ pub fn read_until(
     target: &mut impl RecoveryTarget,
 ) -> Result<Option<ReadDatabase>, RecoveryError> {
     let until = until.unwrap_or(LAST);
-    let (mut notes, mut damaged) = (Vec::new(), Vec::new());
+    let mut notes = Vec::new();
+    let mut damaged = Vec::new();
     target.reset();
     let Some((snapshot, _)) = load_snapshot(disk, until, target, &mut notes, &mut damaged)? else { return Ok(None) };
-    let log = replay(disk, RECORD_BYTES_MAX, (snapshot.zxid, until, &damaged), target)?;
+    let range = ReplayRange { done: snapshot.zxid, until, damaged: &damaged };
+    let log = replay(disk, RECORD_BYTES_MAX, range, target)?;
     Ok(Some(ReadDatabase { snapshot, last_zxid: log.last, replayed: log.count, notes }))
 }
 
@@ -70,8 +72,9 @@ pub fn each_txn(
             .map_err(|error| LogFault::Io(error).at("the directory of the log", 0))?;
         let Some(first) = files.first() else { return Ok(gaps) };
         // After a gap, reading resumes with the txn after it. Otherwise it begins with the first txn of a file.
-        let done = if gaps.is_empty() { first.zxid } else { next };
-        let mut walk = LogWalk::new(disk, &files, Zxid(done.0.saturating_sub(1)), RECORD_BYTES_MAX).after_crash();
+        let start = if gaps.is_empty() { first.zxid } else { next };
+        let done = Zxid(start.0.saturating_sub(1));
+        let mut walk = LogWalk::new(disk, &files, done, RECORD_BYTES_MAX).after_crash();
         loop {
             match walk.advance() {
                 Ok(None) => return Ok(gaps),

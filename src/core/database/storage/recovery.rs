@@ -308,37 +308,47 @@ pub fn recover(
         Some((file, trailer)) => DatabaseOrigin::Snapshot(file, trailer),
         None => without_snapshot(disk, options, marker)?,
     };
+    let all_after = |done: Zxid| ReplayRange { done, until: LAST, damaged: &damaged };
     let mut log = match &origin {
-        DatabaseOrigin::Snapshot(file, _) => replay(disk, options.body_bytes_max, (file.zxid, LAST, &damaged), target)?,
-        DatabaseOrigin::TrustedLogs => replay(disk, options.body_bytes_max, (Zxid::ZERO, LAST, &damaged), target)?,
+        DatabaseOrigin::Snapshot(file, _) => replay(disk, options.body_bytes_max, all_after(file.zxid), target)?,
+        DatabaseOrigin::TrustedLogs => replay(disk, options.body_bytes_max, all_after(Zxid::ZERO), target)?,
         DatabaseOrigin::New => Replayed::nothing(Zxid::ZERO),
         DatabaseOrigin::Lost => Replayed::nothing(Zxid(-1)),
     };
-    // That txn may have been acknowledged, so only an operator may give it up.
-    if let Some(error) = log.altered_tail.take().filter(|_| !marker) {
+    // A last txn that is complete but damaged may have been acknowledged, so only an operator may give it up.
+    if let Some(error) = log.altered_tail.take()
+        && !marker
+    {
         return Err(error.into());
     }
     let mut is_lost = has_lost_txns(disk, options, marker, &log, &mut notes)?;
     // A standalone server logs the sessions of clients that only read.
-    let is_empty = log.last == Zxid::ZERO || log.last.epoch() == 0 && target.is_untouched();
+    let is_empty = log.last == Zxid::ZERO || (log.last.epoch() == 0 && target.is_untouched());
     let needs_permission = is_empty && options.is_ensemble_member && !options.autocreate;
-    if !is_lost && (origin == DatabaseOrigin::Lost || needs_permission && !may_vote_empty(disk, marker)?) {
-        notes.push(RecoveryNote::NotVoting);
-        is_lost = true;
+    if !is_lost {
+        let must_not_vote = origin == DatabaseOrigin::Lost || (needs_permission && !may_vote_empty(disk, marker)?);
+        if must_not_vote {
+            notes.push(RecoveryNote::NotVoting);
+            is_lost = true;
+        }
     }
     if is_lost {
         target.reset();
-        (origin, log.last, log.count) = (DatabaseOrigin::Lost, Zxid(-1), 0);
+        origin = DatabaseOrigin::Lost;
+        log.last = Zxid(-1);
+        log.count = 0;
     } else if !is_empty {
         forget_initialized(disk)?;
     }
-    let (last_zxid, replayed) = (log.last, log.count);
+    let last_zxid = log.last;
+    let replayed = log.count;
     match &origin {
         DatabaseOrigin::Snapshot(file, _) => disk.sync_file(Dir::Snapshots, &file.name)?,
         DatabaseOrigin::TrustedLogs => notes.push(RecoveryNote::EmptySnapshotTrusted),
         DatabaseOrigin::Lost | DatabaseOrigin::New => {}
     }
-    for file in log.mend(disk, &mut notes)? {
+    let remaining_logs = log.mend(disk, &mut notes)?;
+    for file in remaining_logs {
         disk.sync_file(Dir::Logs, &file.name)?;
     }
     // If a process is killed between a rename and the flush of the directory, a power failure can still undo the
@@ -366,34 +376,42 @@ fn has_lost_txns(
     if recorded.damaged {
         notes.push(RecoveryNote::LastLoggedDamaged);
     }
+    // `logged` and `flushed` are `Some` only if they name a txn that the database lacks.
     let logged = recorded.last.filter(|last| last.zxid > found);
     let (flushed, is_copy) = match read_flushed(disk)? {
         Flushed::UpTo(last) if last.zxid > found => (Some(last), false),
         other => (None, other == Flushed::Copied),
     };
     // Files are missing, unless they were created while the directory was being copied.
-    let lacks_files = logged.is_some() && !is_copy || list_logs(disk)?.is_empty();
+    let lacks_files = (logged.is_some() && !is_copy) || list_logs(disk)?.is_empty();
     // A crash does not damage a record that was flushed. Apache does not start with it either.
     let has_damage = flushed.is_some() && log.tail.as_ref().is_some_and(|tail| tail.kind == TailKind::BadRecord);
-    // Of two records from the same epoch, this takes the one that names the directory.
-    let Some(last) = flushed.into_iter().chain(logged).max_by_key(|last| last.epoch) else { return Ok(false) };
+    // Of two records from the same epoch, this takes `logged`, which names the directory.
+    let newest_record = flushed.into_iter().chain(logged).max_by_key(|last| last.epoch);
+    let Some(last) = newest_record else { return Ok(false) };
     // If an Apache server has truncated the log, it has also written a snapshot.
     if found > Zxid::ZERO && last.is_outdated(disk)? {
         remove_last_logged(disk)?;
         return Ok(false);
     }
     let missing = MissingTxns { last, found: found.max(Zxid::ZERO) };
-    if marker || !options.is_ensemble_member && !lacks_files && !has_damage {
+    if marker {
         remove_last_logged(disk)?;
-        notes.push(if marker { RecoveryNote::LossAccepted(missing) } else { RecoveryNote::EndMissing(missing) });
+        notes.push(RecoveryNote::LossAccepted(missing));
         return Ok(false);
     }
-    if !options.is_ensemble_member {
+    if options.is_ensemble_member {
+        write_incomplete(disk, &missing.last)?;
+        notes.push(RecoveryNote::TxnsMissing(missing));
+        return Ok(true);
+    }
+    // A standalone server has no leader to wait for.
+    if lacks_files || has_damage {
         return Err(RecoveryError::Missing(missing));
     }
-    write_incomplete(disk, &missing.last)?;
-    notes.push(RecoveryNote::TxnsMissing(missing));
-    Ok(true)
+    remove_last_logged(disk)?;
+    notes.push(RecoveryNote::EndMissing(missing));
+    Ok(false)
 }
 
 pub(super) fn has_marker(disk: &dyn Disk) -> io::Result<bool> {
@@ -430,7 +448,8 @@ pub(super) fn load_snapshot(
     notes: &mut Vec<RecoveryNote>,
     damaged: &mut Vec<Zxid>,
 ) -> Result<Option<(SnapshotFile, Trailer)>, RecoveryError> {
-    let (mut skipped, mut tried) = (Vec::new(), 0);
+    let mut skipped = Vec::new();
+    let mut tried = 0;
     let mut unfinished = Zxid::ZERO;
     for file in list_snapshots(disk)?.into_iter().filter(|file| file.zxid <= until) {
         if tried == SNAPSHOTS_TRIED_MAX {
@@ -440,10 +459,10 @@ pub(super) fn load_snapshot(
             if is_altered_snapshot(disk, &file)? {
                 damaged.push(file.zxid);
                 skipped.push(RecoveryNote::SnapshotAltered(file.name));
-                continue;
+            } else {
+                unfinished = unfinished.max(file.zxid);
+                skipped.push(RecoveryNote::SnapshotIncomplete(file.name));
             }
-            unfinished = unfinished.max(file.zxid);
-            skipped.push(RecoveryNote::SnapshotIncomplete(file.name));
             continue;
         }
         tried += 1;
@@ -514,7 +533,8 @@ impl Replayed {
         }
         let Some(tail) = self.tail else { return Ok(self.files) };
         mend(disk, &tail)?;
-        if tail.offset <= HEADER_LENGTH as u64 && tail.needs_cut() {
+        let is_file_removed = tail.needs_cut() && tail.offset <= HEADER_LENGTH as u64;
+        if is_file_removed {
             self.files.pop();
         }
         match tail.kind {
@@ -526,31 +546,51 @@ impl Replayed {
     }
 }
 
-/// Applies the txns after `done`, up to `until`.
+/// The txns that are replayed.
+#[derive(Clone, Copy)]
+pub(super) struct ReplayRange<'a> {
+    /// The last txn that the database has already.
+    pub(super) done: Zxid,
+    /// No later txn is applied.
+    pub(super) until: Zxid,
+    /// The complete snapshots that were skipped because they are damaged.
+    pub(super) damaged: &'a [Zxid],
+}
+
+/// Applies the txns in `range`.
 ///
 /// A damaged snapshot can be one that a leader has sent. Then txns are missing in the log at that place, and between
 /// two epochs the zxids do not show the gap. The same holds after a snapshot whose logs an interrupted purge has removed.
 pub(super) fn replay(
     disk: &dyn Disk,
     body_bytes_max: usize,
-    (done, until, damaged): (Zxid, Zxid, &[Zxid]),
+    range: ReplayRange<'_>,
     target: &mut impl RecoveryTarget,
 ) -> Result<Replayed, RecoveryError> {
+    let ReplayRange { done, until, damaged } = range;
     let (files, blank) = files_to_replay(disk, done)?;
     let mut walk = LogWalk::new(disk, &files, done, body_bytes_max).after_crash();
-    let (mut last, mut count) = (done, 0);
-    let may_be_purged = !damaged.is_empty()
-        && list_logs(disk)?
-            .first()
-            .is_none_or(|log| log.zxid > done && (done, log.zxid) != (Zxid::ZERO, Zxid::new(1, 1)));
-    // Fails if a damaged snapshot lies between two txns that are not known to be consecutive.
-    let refuse_gap = |previous: Zxid, next: Option<Zxid>| match damaged.iter().find(|snapshot| {
-        let is_logged = previous > done || !may_be_purged;
-        let has_no_gap = next.is_some_and(|next| is_logged && next <= **snapshot || previous.epoch() == next.epoch());
-        previous < **snapshot && !has_no_gap
-    }) {
-        Some(snapshot) => Err(RecoveryError::LostWithSnapshot { snapshot: *snapshot, last_found: previous }),
-        None => Ok(()),
+    let mut last = done;
+    let mut count = 0;
+    let may_be_purged = !damaged.is_empty() && may_lack_logs_after(disk, done)?;
+    // Fails if a damaged snapshot lies between two txns that are not known to be consecutive. `next` is `None` at the end of the log.
+    let refuse_gap = |previous: Zxid, next: Option<Zxid>| -> Result<(), RecoveryError> {
+        let is_previous_logged = previous > done || !may_be_purged;
+        for &snapshot in damaged {
+            if snapshot <= previous {
+                continue;
+            }
+            let has_no_gap = match next {
+                None => false,
+                // Within an epoch, the zxids would show a gap.
+                Some(next) if next.epoch() == previous.epoch() => true,
+                Some(next) => is_previous_logged && next <= snapshot,
+            };
+            if !has_no_gap {
+                return Err(RecoveryError::LostWithSnapshot { snapshot, last_found: previous });
+            }
+        }
+        Ok(())
     };
     while let Some(zxid) = walk.advance()? {
         refuse_gap(last, Some(zxid))?;
@@ -562,8 +602,17 @@ pub(super) fn replay(
         count += 1;
     }
     refuse_gap(last, None)?;
-    let (altered_tail, tail) = (walk.altered_tail(), walk.into_tail());
+    let altered_tail = walk.altered_tail();
+    let tail = walk.into_tail();
     Ok(Replayed { files, blank, tail, altered_tail, last, count })
+}
+
+/// Whether a purge may have removed logs with txns after `done`.
+fn may_lack_logs_after(disk: &dyn Disk, done: Zxid) -> io::Result<bool> {
+    let logs = list_logs(disk)?;
+    let Some(oldest) = logs.first() else { return Ok(true) };
+    let has_very_first_txn = done == Zxid::ZERO && oldest.zxid == Zxid::new(1, 1);
+    Ok(oldest.zxid > done && !has_very_first_txn)
 }
 
 fn apply(walk: &LogWalk<'_>, zxid: Zxid, target: &mut impl RecoveryTarget) -> Result<(), RecoveryError> {

@@ -98,7 +98,9 @@ fn record_of(zxid: i64, op: OpCode, txn: Txn<'_>) -> Vec<u8> {
 fn log(disk: &MemoryDisk, zxids: &[i64]) -> String {
     let mut bytes = Vec::new();
     put_header(&mut bytes);
-    zxids.iter().for_each(|zxid| bytes.extend(record(*zxid)));
+    for zxid in zxids {
+        bytes.extend(record(*zxid));
+    }
     let file = LogFile::new(Zxid(zxids[0]));
     disk.put(Dir::Logs, &file.name, bytes);
     file.name
@@ -438,9 +440,12 @@ fn repeated_records_are_skipped_by_every_reader() {
         &[&[1, 2], &[3, 2, 3, 4, 5]],
     ];
     for (files, from) in logs.into_iter().flat_map(|files| (1..5).map(move |from| (files, from))) {
-        let (disk, max) = (MemoryDisk::new(), member().body_bytes_max);
+        let disk = MemoryDisk::new();
+        let max = member().body_bytes_max;
         snapshot(&disk, from);
-        files.iter().for_each(|zxids| drop(log(&disk, zxids)));
+        for zxids in files {
+            log(&disk, zxids);
+        }
         let expected: Vec<_> = (from + 1..=5).collect();
         assert_eq!(default_run(&disk).0.applied, expected, "{files:?}");
         assert_eq!(find_damage(&disk, Zxid(5), max).expect("memory"), None, "{files:?}");
@@ -617,7 +622,8 @@ fn member() -> RecoveryOptions {
 /// finds the second kind. Zxids cannot show what is missing at the end of an epoch, or of the log.
 #[test]
 fn no_flipped_bit_removes_a_txn_unnoticed() {
-    let (second, third) = (2 << 32, 3 << 32);
+    let second = 2 << 32;
+    let third = 3 << 32;
     let intact = MemoryDisk::new();
     snapshot(&intact, 0);
     log(&intact, &[1]);
@@ -626,12 +632,14 @@ fn no_flipped_bit_removes_a_txn_unnoticed() {
         (Dir::Logs, log(&intact, &[second + 2, second + 3, second + 4, second + 5])),
         (Dir::Logs, log(&intact, &[third + 1, third + 2])),
     ];
-    let (mut started, mut waited) = (0, 0);
+    let mut started = 0;
+    let mut waited = 0;
     for (dir, name) in &files {
         for at in 0..intact.get(*dir, name).expect("a file").len() {
             let disk = intact.clone();
             disk.edit(*dir, name, |bytes| bytes[at] ^= 1 << (at % 8)).expect("a file");
-            let (before, mut told) = (format!("{disk:?}"), Told::default());
+            let before = format!("{disk:?}");
+            let mut told = Told::default();
             let found = find_damage(&disk, Zxid(third + 2), member().body_bytes_max).expect("memory");
             let (recovered, damage) = recover_or_repair(&disk, &member(), true, &mut told).expect("a member starts");
             let is_end_byte = *dir == Dir::Logs && intact.get(*dir, name).is_some_and(|bytes| at + 1 == bytes.len());

@@ -32,10 +32,23 @@ pub struct Remains {
     pub last: Zxid,
     /// The last txn in the log that a later epoch follows, which shows that it is committed.
     pub before_last_epoch: Zxid,
-    /// Persistent children of the root: the path, and the zxid and the time of the creation.
-    top_znodes: BTreeSet<(String, i64, i64)>,
-    /// The zxids and the times of unreadable txns, as their neighbours in the log bound them.
-    holes: Vec<(Range<i64>, RangeInclusive<i64>)>,
+    top_znodes: BTreeSet<TopZnode>,
+    holes: Vec<Hole>,
+}
+
+/// A persistent child of the root, with the zxid and the time of its creation.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct TopZnode {
+    path: String,
+    czxid: i64,
+    ctime: i64,
+}
+
+/// The zxids and the times of unreadable txns, as their neighbours in the log bound them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Hole {
+    zxids: Range<i64>,
+    times_ms: RangeInclusive<i64>,
 }
 
 impl Remains {
@@ -46,24 +59,33 @@ impl Remains {
     pub fn read(disk: &dyn Disk, body_bytes_max: usize) -> io::Result<Self> {
         let snapshots = list_snapshots(disk)?;
         let newest = snapshots.first().map_or(Zxid::ZERO, |file| file.zxid);
-        let (mut remains, mut from) = (Self { last: newest, ..Self::default() }, Zxid::ZERO);
+        let mut remains = Self { last: newest, ..Self::default() };
+        let mut snapshot = Zxid::ZERO;
         for file in snapshots.iter().take(SNAPSHOTS_READ_MAX) {
-            from = file.zxid;
+            snapshot = file.zxid;
             let Ok(source) = disk.open(Dir::Snapshots, &file.name, 0) else { continue };
             if read_snapshot(source, file.compression, &file.name, &mut remains).is_ok() {
                 break;
             }
         }
-        let (mut is_after_damage, mut from_ms) = (false, None);
-        for file in files_from(&list_logs(disk)?, from) {
+        let mut previous = snapshot;
+        let mut previous_ms: Option<i64> = None;
+        let mut is_after_damage = false;
+        for file in files_from(&list_logs(disk)?, snapshot) {
             each_txn(disk, file, body_bytes_max, |entry| {
-                let Some(LogEntry { header, txn, .. }) = entry else { return is_after_damage = true };
-                if header.zxid > from {
-                    if std::mem::take(&mut is_after_damage) && remains.holes.len() < HOLES_MAX {
-                        let from_ms = from_ms.unwrap_or_else(|| header.time_ms.saturating_sub(FIRST_HOLE_MS));
-                        remains.holes.push((from.0 + 1..header.zxid.0, from_ms..=header.time_ms));
+                let Some(LogEntry { header, txn, .. }) = entry else {
+                    is_after_damage = true;
+                    return;
+                };
+                if header.zxid > previous {
+                    if is_after_damage && remains.holes.len() < HOLES_MAX {
+                        let from_ms = previous_ms.unwrap_or_else(|| header.time_ms.saturating_sub(FIRST_HOLE_MS));
+                        let hole = Hole { zxids: previous.0 + 1..header.zxid.0, times_ms: from_ms..=header.time_ms };
+                        remains.holes.push(hole);
                     }
-                    (from, from_ms) = (header.zxid, Some(header.time_ms));
+                    is_after_damage = false;
+                    previous = header.zxid;
+                    previous_ms = Some(header.time_ms);
                     remains.note_txn(header, txn);
                 }
                 // Below a snapshot, the log may have txns that were never committed.
@@ -79,10 +101,10 @@ impl Remains {
     /// Whether clients have created znodes in this database, and `tree` has none of them.
     #[must_use]
     pub fn is_unrelated_to(&self, tree: &Tree) -> bool {
-        let is_in_tree = |(path, czxid, ctime): &(String, i64, i64)| {
-            tree.find(path)
-                .map(|znode| znode.stored_stat())
-                .is_some_and(|stat| (stat.czxid, stat.ctime) == (*czxid, *ctime))
+        let is_in_tree = |known: &TopZnode| {
+            let Some(znode) = tree.find(&known.path) else { return false };
+            let stat = znode.stored_stat();
+            stat.czxid == known.czxid && stat.ctime == known.ctime
         };
         !self.top_znodes.is_empty() && !self.top_znodes.iter().any(is_in_tree) && !self.has_hole_for(tree)
     }
@@ -90,9 +112,10 @@ impl Remains {
     /// Whether a child of the root was created at the zxid and the time of an unreadable txn.
     fn has_hole_for(&self, tree: &Tree) -> bool {
         let names = tree.find("/").into_iter().flat_map(ZnodeRef::children);
-        names
-            .filter_map(|name| Some(tree.find(&format!("/{name}"))?.stored_stat()))
-            .any(|stat| self.holes.iter().any(|(zxids, ms)| zxids.contains(&stat.czxid) && ms.contains(&stat.ctime)))
+        let mut stats = names.filter_map(|name| Some(tree.find(&format!("/{name}"))?.stored_stat()));
+        stats.any(|stat| {
+            self.holes.iter().any(|hole| hole.zxids.contains(&stat.czxid) && hole.times_ms.contains(&stat.ctime))
+        })
     }
 
     fn note_txn(&mut self, header: &TxnHeader, txn: &Txn<'_>) {
@@ -100,9 +123,11 @@ impl Remains {
             Txn::Create(create) if matches!(create.kind, CreateKind::Persistent) => {
                 self.note_znode(&create.path, header.zxid.0, header.time_ms);
             }
-            Txn::Delete(path) if is_top_znode(path) => self.top_znodes.retain(|(known, ..)| known != path),
+            Txn::Delete(path) if is_top_znode(path) => self.top_znodes.retain(|known| known.path != *path),
             Txn::Multi(txns) if !txns.iter().any(|(_, txn)| matches!(txn, Txn::Error(_))) => {
-                txns.iter().for_each(|(_, txn)| self.note_txn(header, txn));
+                for (_, part) in txns {
+                    self.note_txn(header, part);
+                }
             }
             _ => {}
         }
@@ -111,7 +136,7 @@ impl Remains {
     fn note_znode(&mut self, path: &str, czxid: i64, ctime: i64) {
         // The built-in znodes were created by no txn.
         if czxid > 0 && self.top_znodes.len() < TOP_ZNODES_MAX && is_top_znode(path) {
-            self.top_znodes.insert((path.to_owned(), czxid, ctime));
+            self.top_znodes.insert(TopZnode { path: path.to_owned(), czxid, ctime });
         }
     }
 }
@@ -168,7 +193,8 @@ mod tests {
 
     #[test]
     fn a_znode_that_fits_the_damaged_record_shows_a_common_origin() {
-        let (disk, mut log) = (MemoryDisk::default(), Vec::new());
+        let disk = MemoryDisk::default();
+        let mut log = Vec::new();
         put_header(&mut log);
         for entry in [create("/a", 1, 100), create("/lost", 2, 200), create("/b", 3, 300)] {
             let mut body = Vec::new();

@@ -72,13 +72,14 @@ impl RepairHistory {
     }
 
     fn text(&self) -> String {
-        self.0.iter().fold(String::new(), |mut text, (at, cause)| {
+        let mut text = String::new();
+        for (at, cause) in &self.0 {
             let _always_fits = writeln!(text, "{at} {}", cause.name());
-            text
-        })
+        }
+        text
     }
 
-    /// The clock may have been set back since, so later times are recent too.
+    /// The repairs that began less than `span` from `wall`. Later ones count too, because the clock may have been set back.
     fn within(&self, span: Millis, wall: WallTime) -> impl Iterator<Item = (WallTime, RepairCause)> {
         self.0.iter().copied().filter(move |(at, _)| at.abs_diff(wall) < span)
     }
@@ -92,9 +93,11 @@ impl RepairHistory {
     /// R6: whether another repair may begin.
     #[must_use]
     pub fn allows(&self, cause: RepairCause, wall: WallTime) -> bool {
-        let digests = self.within(DAY, wall).filter(|(_, cause)| *cause == RepairCause::Digest).count();
+        let digest_repairs = self.within(DAY, wall).filter(|(_, earlier)| *earlier == RepairCause::Digest).count();
+        if cause == RepairCause::Digest && digest_repairs >= DIGEST_REPAIRS_MAX {
+            return false;
+        }
         REPAIRS_MAX.iter().all(|(most, span)| self.within(*span, wall).count() < *most)
-            && (cause != RepairCause::Digest || digests < DIGEST_REPAIRS_MAX)
     }
 
     /// Adds a repair, and forgets those that no limit concerns any more.
@@ -146,12 +149,17 @@ pub fn recover_or_repair(
                 remove_marker(disk)?;
                 return Ok((recovered, None));
             }
-            Err(error) if mend_end_byte(disk, &error, options.body_bytes_max).unwrap_or(false) => {
-                warn!(%error, "corrected the end byte of a transaction whose checksum is right");
-                return recover_or_repair(disk, options, may_repair, target);
+            Err(error) => {
+                let was_mended = mend_end_byte(disk, &error, options.body_bytes_max).unwrap_or(false);
+                if was_mended {
+                    warn!(%error, "corrected the end byte of a transaction whose checksum is right");
+                    return recover_or_repair(disk, options, may_repair, target);
+                }
+                if !may_repair || !is_damage(disk, &error) {
+                    return Err(error);
+                }
+                error.to_string()
             }
-            Err(error) if may_repair && is_damage(disk, &error) => error.to_string(),
-            Err(error) => return Err(error),
         }
     };
     target.reset();
@@ -159,7 +167,8 @@ pub fn recover_or_repair(
     let epochs = Epochs { current: -1, accepted: promised_epoch(disk, remains.last)? };
     disk.sync_dir(Dir::Snapshots)?;
     disk.sync_dir(Dir::Logs)?;
-    let (last_zxid, origin) = (Zxid(-1), DatabaseOrigin::Lost);
+    let last_zxid = Zxid(-1);
+    let origin = DatabaseOrigin::Lost;
     let recovered =
         Recovered { last_zxid, durable: Durable::after_flush(last_zxid), origin, replayed: 0, notes: Vec::new() };
     Ok((recovered, Some(Damage { reason, is_resumed, epochs, remains })))
@@ -184,21 +193,23 @@ fn epoch_damage(disk: &dyn Disk, last_zxid: Zxid) -> io::Result<Option<&'static 
 
 /// The newest epoch that a server is known to have accepted. Its epoch files may be the damaged ones.
 fn promised_epoch(disk: &dyn Disk, last: Zxid) -> io::Result<Epoch> {
-    let read = |file| match read_epoch(disk, file) {
-        Err(EpochError::Io { source, .. }) => Err(source),
-        read => Ok(read.ok().flatten()),
-    };
     let mut in_file = None;
     for file in [EpochFile::Accepted, EpochFile::Current] {
-        in_file = read(file)?;
-        if in_file.is_some() {
-            // The last process may have ended between a write and its flush.
-            disk.sync_file(Dir::Snapshots, file.name())?;
-            break;
+        match read_epoch(disk, file) {
+            Ok(Some(epoch)) => {
+                // The last process may have ended between a write and its flush.
+                disk.sync_file(Dir::Snapshots, file.name())?;
+                in_file = Some(epoch);
+                break;
+            }
+            Err(EpochError::Io { source, .. }) => return Err(source),
+            // The file is missing or damaged.
+            Ok(None) | Err(_) => {}
         }
     }
     let noted = read_last_logged(disk)?.last.and_then(|last| last.accepted_epoch());
-    Ok(in_file.max(noted).unwrap_or(0).max(last.epoch()))
+    let recorded = in_file.max(noted).unwrap_or(0);
+    Ok(recorded.max(last.epoch()))
 }
 
 /// A change of files during a repair, in the order in which they come.
@@ -228,8 +239,12 @@ impl RepairStep {
             }
             Self::SetAside => {
                 remove_last_logged(disk)?;
-                list_logs(disk)?.iter().try_for_each(|file| set_aside(Dir::Logs, &file.name))?;
-                list_snapshots(disk)?.iter().try_for_each(|file| set_aside(Dir::Snapshots, &file.name))?;
+                for file in list_logs(disk)? {
+                    set_aside(Dir::Logs, &file.name)?;
+                }
+                for file in list_snapshots(disk)? {
+                    set_aside(Dir::Snapshots, &file.name)?;
+                }
                 disk.sync_dir(Dir::Logs)?;
                 disk.sync_dir(Dir::Snapshots)
             }

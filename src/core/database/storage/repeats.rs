@@ -16,15 +16,20 @@ pub(super) struct EarlierRecords(BTreeSet<u64>);
 impl EarlierRecords {
     /// Reads the intact records in `files`, up to byte `end` of the last one.
     pub(super) fn read(disk: &dyn Disk, files: &[LogFile], end: u64, body_bytes_max: usize) -> io::Result<Self> {
-        let (mut earlier, start) = (Self(BTreeSet::new()), HEADER_LENGTH as u64);
+        let mut earlier = Self(BTreeSet::new());
+        let start = HEADER_LENGTH as u64;
         for file in files {
             let end = if Some(file) == files.last() { end } else { u64::MAX };
-            let mut reader =
-                LogReader::continue_at(disk.open(Dir::Logs, &file.name, start)?, start, &file.name, body_bytes_max);
-            while (matches!(reader.advance(), Ok(LogStep::Record)) || matches!(reader.rest(), Ok(Rest::Records)))
-                && reader.offset() < end
-            {
-                earlier.repeats(reader.body());
+            let source = disk.open(Dir::Logs, &file.name, start)?;
+            let mut reader = LogReader::continue_at(source, start, &file.name, body_bytes_max);
+            loop {
+                // After damage, `rest` goes on to the next good record.
+                let is_at_record =
+                    matches!(reader.advance(), Ok(LogStep::Record)) || matches!(reader.rest(), Ok(Rest::Records));
+                if !is_at_record || reader.offset() >= end {
+                    break;
+                }
+                let _was_added_before = earlier.repeats(reader.body());
             }
         }
         Ok(earlier)

@@ -68,6 +68,7 @@ pub fn purge(snapshots: &[(SnapshotFile, bool)], logs: &[LogFile], keep: usize, 
 /// `logs` are sorted. `next_log` is the first txn of a log that the server has begun after them, and has not written yet.
 #[must_use]
 pub fn purge_before(snapshots: &[SnapshotFile], logs: &[LogFile], next_log: Option<Zxid>, oldest: Zxid) -> Purge {
+    // A log ends right before its successor begins. The last log may have none, and then it stays.
     let successors = logs.iter().skip(1).map(|log| log.zxid).chain(next_log);
     let covered = logs.iter().zip(successors).filter(|(_, successor)| successor.0 <= oldest.0.saturating_add(1));
     Purge {

@@ -34,14 +34,20 @@ pub fn find_damage(disk: &dyn Disk, durable: Zxid, body_bytes_max: usize) -> io:
 /// The last checksum of a snapshot covers all bytes before it, so the records need not be parsed.
 fn is_intact(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<bool> {
     let mut source = file.compression.reader(disk.open(Dir::Snapshots, &file.name, 0)?);
-    let (mut sum, mut unsummed) = (simd_adler32::Adler32::new(), Vec::new());
+    let mut sum = simd_adler32::Adler32::new();
+    let mut unsummed = Vec::new();
     loop {
         match source.by_ref().take(CHUNK_BYTES).read_to_end(&mut unsummed) {
-            Ok(0) => return Ok(unsummed == [&u64::from(sum.finish()).to_be_bytes()[..], FILE_END].concat()),
+            Ok(0) => {
+                let checksum = u64::from(sum.finish()).to_be_bytes();
+                return Ok(unsummed == [&checksum[..], FILE_END].concat());
+            }
             Ok(_) => {}
             Err(error) if error.raw_os_error().is_some() && !is_media_error(&error) => return Err(error),
+            // The disk has detected damage, or the file cannot be decompressed.
             Err(_) => return Ok(false),
         }
+        // The last bytes are held back, because they may be the checksum itself.
         let summed = unsummed.len().saturating_sub(CHECKSUM_LENGTH);
         sum.write(&unsummed[..summed]);
         unsummed.drain(..summed);
@@ -55,11 +61,14 @@ fn find_log_damage(
     body_bytes_max: usize,
 ) -> io::Result<Option<String>> {
     let (files, _) = files_to_replay(disk, snapshot)?;
-    let (mut walk, mut last) = (LogWalk::new(disk, &files, snapshot, body_bytes_max), snapshot);
+    let mut walk = LogWalk::new(disk, &files, snapshot, body_bytes_max);
+    let mut last = snapshot;
     // Even if the snapshot has all txns, a start reads up to the next one. That may be half written, but not on a second look.
     let first_error = || LogWalk::new(disk, &files, snapshot, body_bytes_max).advance().err();
     if last >= durable
-        && let Some(error) = first_error().and_then(|_| first_error()).filter(|error| is_log_damage(disk, error))
+        && first_error().is_some()
+        && let Some(error) = first_error()
+        && is_log_damage(disk, &error)
     {
         return Ok(Some(error.to_string()));
     }

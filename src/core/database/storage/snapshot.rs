@@ -152,7 +152,9 @@ fn read_header<R: Read>(stream: &mut ChecksumReader<R>) -> Result<(), SnapshotFa
     if !stream.buffer.fill(HEADER_LENGTH)? {
         return Err(SnapshotFault::CutShort);
     }
-    if let Some(found) = stream.buffer.bytes().first_chunk::<4>().filter(|magic| **magic != MAGIC) {
+    if let Some(found) = stream.buffer.bytes().first_chunk::<4>()
+        && *found != MAGIC
+    {
         return Err(SnapshotFault::Magic { found: *found });
     }
     stream.consume(HEADER_LENGTH);
@@ -184,7 +186,9 @@ fn read_body<R: Read>(stream: &mut ChecksumReader<R>, sink: &mut impl SnapshotSi
 }
 
 fn read_trailer<R: Read>(stream: &mut ChecksumReader<R>) -> Result<Trailer, SnapshotFault> {
-    if stream.buffer.fill(TRAILER_LENGTH_MAX + 1)? {
+    // This reads all the rest of the file, unless that is too long for a trailer.
+    let is_too_long = stream.buffer.fill(TRAILER_LENGTH_MAX + 1)?;
+    if is_too_long {
         return Err(SnapshotFault::Trailer { length: TRAILER_LENGTH_MAX + 1, error: JuteError::Value(0) });
     }
     stream.check_sum()?;
@@ -194,12 +198,17 @@ fn read_trailer<R: Read>(stream: &mut ChecksumReader<R>) -> Result<Trailer, Snap
         trailer.digest = Some(stream.section(decode_digest)?);
     }
     if stream.left() > 0 {
-        trailer.last_zxid = Some(stream.section(|input| long(input).map(|(rest, zxid)| (rest, Zxid(zxid))))?);
+        trailer.last_zxid = Some(stream.section(decode_last_zxid)?);
     }
     match stream.left() {
         0 => Ok(trailer),
         length => Err(SnapshotFault::Trailer { length, error: JuteError::Length(0) }),
     }
+}
+
+fn decode_last_zxid(input: &[u8]) -> Parsed<'_, Zxid> {
+    let (input, zxid) = long(input)?;
+    Ok((input, Zxid(zxid)))
 }
 
 fn decode_digest(input: &[u8]) -> Parsed<'_, SnapshotDigest> {
@@ -254,6 +263,7 @@ impl<R: Read> ChecksumReader<R> {
         Ok(())
     }
 
+    /// Reads a part of the trailer, and the checksum after it.
     fn section<T>(&mut self, decode: impl Fn(&[u8]) -> Parsed<'_, T>) -> Result<T, SnapshotFault> {
         let length = self.left();
         let (rest, value) = decode(self.buffer.bytes())
@@ -380,7 +390,9 @@ mod tests {
 
     fn write(compression: Compression, trailer: &Trailer) -> Vec<u8> {
         let mut writer = SnapshotWriter::begin(Vec::new(), compression).expect("memory");
-        body().chunks(300_001).for_each(|chunk| writer.write_body(chunk).expect("memory"));
+        for chunk in body().chunks(300_001) {
+            writer.write_body(chunk).expect("memory");
+        }
         writer.finish(trailer).expect("memory")
     }
 

@@ -110,7 +110,8 @@ impl SnapshotBodyReader {
         let mut rest = input;
         loop {
             if matches!(self.section, Section::Nodes) {
-                let (start, records) = (input.len() - rest.len(), whole_znodes(rest));
+                let start = input.len() - rest.len();
+                let records = whole_znodes(rest);
                 if !records.is_empty() {
                     sink.znodes(records).map_err(|(offset, fault)| (start + offset, fault))?;
                     rest = &rest[records.len()..];
@@ -182,16 +183,22 @@ impl SnapshotBodyReader {
             self.section = Section::Done;
             return Ok(Some(rest));
         }
-        whole(znode(rest)).map(|_| None)
+        // The znode is incomplete or damaged. It is parsed only to tell which.
+        whole(znode(rest))?;
+        Ok(None)
     }
 }
 
 /// The complete records of znodes at the beginning of `input`. This looks only at their lengths.
 fn whole_znodes(input: &[u8]) -> &[u8] {
     fn skip(input: &[u8]) -> Option<&[u8]> {
-        let (rest, path) = buffer(input).ok()?;
-        path.filter(|path| *path != TERMINATOR.as_bytes())?;
-        buffer(rest).ok()?.0.get(size_of::<i64>() + StoredStat::LENGTH..)
+        let (after_path, path) = buffer(input).ok()?;
+        if path? == TERMINATOR.as_bytes() {
+            return None;
+        }
+        let (after_data, _) = buffer(after_path).ok()?;
+        // The key of the ACL and the stat have a fixed length.
+        after_data.get(size_of::<i64>() + StoredStat::LENGTH..)
     }
     let mut rest = input;
     while let Some(after) = skip(rest) {
@@ -213,7 +220,7 @@ pub fn each_znode(
         let offset = records.len() - rest.len();
         let damaged = |error: nom::Err<JuteError>| (offset, SnapshotBodyFault::Record(error.into()));
         let (after_path, path) = text(rest).map_err(damaged)?;
-        let (after, (data, acl_key, stat)) = znode(after_path).map_err(damaged)?;
+        let (after, ZnodeFields { data, acl_key, stat }) = znode(after_path).map_err(damaged)?;
         take(&path, data, acl_key, &stat).map_err(|reason| (offset, SnapshotBodyFault::Refused(reason)))?;
         rest = after;
     }
@@ -286,11 +293,18 @@ fn acl(input: &[u8]) -> Parsed<'_, (i64, AclBytes<'_>)> {
     Ok((input, (key, acl)))
 }
 
-fn znode(input: &[u8]) -> Parsed<'_, (Option<&[u8]>, i64, StoredStat)> {
+/// What the record of a znode has after the path.
+struct ZnodeFields<'a> {
+    data: Option<&'a [u8]>,
+    acl_key: i64,
+    stat: StoredStat,
+}
+
+fn znode(input: &[u8]) -> Parsed<'_, ZnodeFields<'_>> {
     let (input, data) = buffer(input)?;
     let (input, acl_key) = long(input)?;
     let (input, stat) = StoredStat::decode(input)?;
-    Ok((input, (data, acl_key, stat)))
+    Ok((input, ZnodeFields { data, acl_key, stat }))
 }
 
 const TERMINATOR: &str = "/";
@@ -339,7 +353,9 @@ mod tests {
         let mut at_once = Seen::default();
         assert_eq!(SnapshotBodyReader::new().read(&body, &mut at_once), Ok((body.len(), BodyProgress::Done)));
         assert_eq!(at_once.0.len(), 5);
-        let (mut reader, mut bit_by_bit, mut start) = (SnapshotBodyReader::new(), Seen::default(), 0);
+        let mut reader = SnapshotBodyReader::new();
+        let mut bit_by_bit = Seen::default();
+        let mut start = 0;
         for end in 0..=body.len() {
             let (used, progress) = reader.read(&body[start..end], &mut bit_by_bit).expect("a good body");
             start += used;

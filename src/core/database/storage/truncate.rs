@@ -71,7 +71,12 @@ pub fn plan_truncation(disk: &dyn Disk, target: Zxid, body_bytes_max: usize) -> 
 pub fn plan_cleanup_after_snapshot(disk: &dyn Disk, target: Zxid, body_bytes_max: usize) -> io::Result<Truncation> {
     let mut plan = Truncation::default();
     for file in list_snapshots(disk)?.into_iter().filter(|file| file.zxid > target) {
-        if file.zxid.counter() > 1 { &mut plan.snapshots } else { &mut plan.covers }.push(file.name);
+        let begins_epoch = file.zxid.counter() <= 1;
+        if begins_epoch {
+            plan.covers.push(file.name);
+        } else {
+            plan.snapshots.push(file.name);
+        }
     }
     let mut logs = list_logs(disk)?;
     while let Some(last) = logs.pop() {
@@ -81,9 +86,18 @@ pub fn plan_cleanup_after_snapshot(disk: &dyn Disk, target: Zxid, body_bytes_max
         }
         let files = [last];
         let mut walk = LogWalk::new(disk, &files, target, body_bytes_max);
-        match walk.advance().and_then(|next| walk.altered_tail().map_or(Ok(next), Err)) {
+        let mut first_above = walk.advance();
+        if first_above.is_ok()
+            && let Some(error) = walk.altered_tail()
+        {
+            first_above = Err(error);
+        }
+        match first_above {
             Ok(None) => {}
-            Ok(Some(_)) => plan.end_at(walk.file().to_owned(), walk.skipped_damage().unwrap_or_else(|| walk.offset())),
+            Ok(Some(_)) => {
+                let end = walk.skipped_damage().unwrap_or_else(|| walk.offset());
+                plan.end_at(walk.file().to_owned(), end);
+            }
             Err(LogError { fault: LogFault::Io(error), .. }) => return Err(error),
             // A gap before the first txn above the target, or damage. All that comes before the target is in the
             // snapshot.
@@ -103,8 +117,9 @@ pub fn carry_out(disk: &dyn Disk, plan: &Truncation) -> io::Result<()> {
     remove_last_logged(disk)?;
     // A server refuses to start with logs and no snapshot, so the very last one outlasts the logs.
     let keeps_none = list_snapshots(disk)?.len() == plan.snapshots.len();
-    let (newer, last) = plan.snapshots.split_at(plan.snapshots.len().saturating_sub(keeps_none.into()));
-    for name in newer {
+    let count_before_logs = if keeps_none { plan.snapshots.len().saturating_sub(1) } else { plan.snapshots.len() };
+    let (before_logs, after_logs) = plan.snapshots.split_at(count_before_logs);
+    for name in before_logs {
         disk.remove(Dir::Snapshots, name)?;
     }
     disk.sync_dir(Dir::Snapshots)?;
@@ -116,7 +131,7 @@ pub fn carry_out(disk: &dyn Disk, plan: &Truncation) -> io::Result<()> {
     if let Some((name, size)) = &plan.cut {
         disk.truncate(Dir::Logs, name, *size)?;
     }
-    for name in last.iter().chain(&plan.covers) {
+    for name in after_logs.iter().chain(&plan.covers) {
         disk.remove(Dir::Snapshots, name)?;
         disk.sync_dir(Dir::Snapshots)?;
     }
@@ -152,6 +167,7 @@ fn read_trailer(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<Option<Trail
     Ok(read_snapshot(source, file.compression, &file.name, &mut Discard).ok())
 }
 
+/// The log to cut and the offset in it, or `None` if nothing has to be cut.
 type TruncationPoint = Option<(String, u64)>;
 
 /// Finds the first txn above `target`, where the log has to end. `Some(None)`: there is none.
@@ -171,7 +187,10 @@ fn find_end(disk: &dyn Disk, base: Zxid, target: Zxid, body_bytes_max: usize) ->
             Err(LogError { file, offset, .. }) => break Some((file, offset)),
         }
     };
-    Ok((last == target).then_some(end))
+    if last != target {
+        return Ok(None);
+    }
+    Ok(Some(end))
 }
 
 /// Discards all content: the snapshot is read only for its checksums and its trailer.

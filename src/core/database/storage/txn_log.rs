@@ -56,7 +56,8 @@ impl LogOrigin {
     pub fn parse(start: &[u8; Self::BYTES]) -> Option<Self> {
         let number = |at: usize| start[at..].first_chunk().copied().map(u64::from_be_bytes);
         let origin = Self { checksum: number(HEADER_LENGTH)?, time_ms: number(Self::TIME_AT)? };
-        (start.starts_with(MAGIC) && origin.checksum != 0).then_some(origin)
+        let is_log_with_txn = start.starts_with(MAGIC) && origin.checksum != 0;
+        is_log_with_txn.then_some(origin)
     }
 
     /// Whether the two logs begin with different txns. A damaged byte changes only one of the two numbers.
@@ -214,7 +215,8 @@ impl<R: Read> LogReader<R> {
             return Ok(if self.buffer.bytes().iter().all(|b| *b == 0) { LogStep::End } else { LogStep::Torn });
         }
         let mut prefix = self.buffer.bytes();
-        let (expected, length) = (bytes::Buf::get_u64(&mut prefix), bytes::Buf::get_i32(&mut prefix));
+        let expected = bytes::Buf::get_u64(&mut prefix);
+        let length = bytes::Buf::get_i32(&mut prefix);
         if length == 0 {
             return Ok(if expected == 0 { LogStep::End } else { LogStep::Torn });
         }
@@ -227,7 +229,8 @@ impl<R: Read> LogReader<R> {
             return Ok(LogStep::Torn);
         }
         self.record_length = record_length;
-        let (body, end) = (self.body(), self.buffer.bytes()[record_length - 1]);
+        let body = self.body();
+        let end = self.buffer.bytes()[record_length - 1];
         if end != END {
             return Ok(LogStep::Torn);
         }
@@ -321,10 +324,12 @@ impl<R: Read> LogReader<R> {
 /// Counts the leading zeros. There can be many MiB of them, so they are compared block by block.
 fn leading_zeros(bytes: &[u8]) -> usize {
     let is_zero = |block: &&[u8]| block.iter().fold(0, |all, b| all | b) == 0;
-    let blocks = ZEROS * bytes.chunks_exact(ZEROS).take_while(is_zero).count();
-    blocks + bytes[blocks..].iter().position(|b| *b != 0).unwrap_or(bytes.len() - blocks)
+    let in_whole_blocks = ZEROS * bytes.chunks_exact(ZEROS).take_while(is_zero).count();
+    let rest = &bytes[in_whole_blocks..];
+    in_whole_blocks + rest.iter().position(|b| *b != 0).unwrap_or(rest.len())
 }
 
+/// The size of the blocks that [`leading_zeros`] compares, bytes.
 const ZEROS: usize = 64;
 const MAGIC: &[u8; 4] = b"ZKLG";
 const VERSION: i32 = 2;
@@ -428,7 +433,8 @@ mod tests {
     #[test]
     fn a_good_record_after_a_damaged_one_is_found_at_any_position() {
         let good = log(&[b"one", b"two", b"six"]);
-        let (record, end) = (RECORD_OVERHEAD + 3, good.len());
+        let record = RECORD_OVERHEAD + 3;
+        let end = good.len();
         let rest = |bytes: &[u8]| {
             let mut reader = LogReader::open(bytes, "log.1", 100).expect("a header");
             assert_ne!(reader.advance().ok(), Some(LogStep::Record));

@@ -167,13 +167,14 @@ impl LogSearch<'_> {
             }
             let zxid = reader.zxid()?;
             // Apache can log txns twice, and a failed txn with the zxid of the txn before.
-            if zxid <= self.after || Some(zxid) <= self.previous {
+            let is_repeat = self.previous.is_some_and(|previous| zxid <= previous);
+            if zxid <= self.after || is_repeat {
                 self.previous = self.previous.max(Some(zxid));
                 continue;
             }
-            let link = if self.part.is_none() { self.first_link(zxid) } else { self.next_link(zxid) };
-            if link.is_some() {
-                return Ok(link);
+            let refusal = if self.part.is_none() { self.check_first_link(zxid) } else { self.check_next_link(zxid) };
+            if refusal.is_some() {
+                return Ok(refusal);
             }
             if zxid > self.history.upto || self.is_proven_by(zxid) {
                 return Ok(Some(self.result()));
@@ -182,7 +183,7 @@ impl LogSearch<'_> {
                 self.add(zxid, reader);
             }
             self.previous = Some(zxid);
-            if zxid == self.history.upto || self.is_full && self.is_committed() {
+            if zxid == self.history.upto || (self.is_full && self.is_committed()) {
                 return Ok(Some(self.result()));
             }
         }
@@ -190,11 +191,12 @@ impl LogSearch<'_> {
 
     /// Adds the current record, if there is room for it.
     fn add(&mut self, zxid: Zxid, reader: &BoxedLogReader) {
-        let (start, end) = (reader.offset(), reader.record_end());
+        let start = reader.offset();
+        let end = reader.record_end();
         let last = RecordPosition { zxid, file: reader.file().to_owned(), offset: start };
-        let new = || LogChunk { file: reader.file().to_owned(), start, end };
+        let new_chunk = || LogChunk { file: reader.file().to_owned(), start, end };
         match &mut self.part {
-            None => self.part = Some(LogPart { first: zxid, last, chunks: vec![new()] }),
+            None => self.part = Some(LogPart { first: zxid, last, chunks: vec![new_chunk()] }),
             Some(_) if self.bytes + (end - start) > self.bytes_max => {
                 self.is_full = true;
                 return;
@@ -207,7 +209,7 @@ impl LogSearch<'_> {
                         self.is_full = true;
                         return;
                     }
-                    _ => part.chunks.push(new()),
+                    _ => part.chunks.push(new_chunk()),
                 }
                 part.last = last;
             }
@@ -216,35 +218,44 @@ impl LogSearch<'_> {
     }
 
     /// Checks whether `next` is the first txn after `after`. Returns the result if it is not.
-    fn first_link(&self, next: Zxid) -> Option<TxnsAfter> {
+    fn check_first_link(&self, next: Zxid) -> Option<TxnsAfter> {
         let after = self.after_txn();
         // If this server has a snapshot at that zxid, its history contains the zxid.
         let is_snapshot = self.snapshots.iter().any(|file| file.zxid == self.after);
-        let leads_on = self.after.0 + 1 == next.0
-            || after.is_some_and(|after| follows(after, next) && self.last_txn_before(next) == Some(after))
-            || is_snapshot && self.leads(self.after, next);
-        match self.previous {
-            _ if leads_on => None,
-            Some(previous) if !self.leads(previous, next) => Some(TxnsAfter::Gap),
-            Some(previous) if after == Some(previous) => None,
-            Some(_) => Some(TxnsAfter::Unknown),
-            None => Some(TxnsAfter::Gap),
+        let is_next_zxid = self.after.0 + 1 == next.0;
+        let begins_next_epoch =
+            after.is_some_and(|after| follows(after, next) && self.last_txn_before(next) == Some(after));
+        let continues_snapshot = is_snapshot && self.leads(self.after, next);
+        if is_next_zxid || begins_next_epoch || continues_snapshot {
+            return None;
         }
+        let Some(previous) = self.previous else { return Some(TxnsAfter::Gap) };
+        if !self.leads(previous, next) {
+            return Some(TxnsAfter::Gap);
+        }
+        // No txn is missing between `previous` and `next`, so a caller whose last txn is another one has another history.
+        if after == Some(previous) { None } else { Some(TxnsAfter::Unknown) }
     }
 
-    fn next_link(&self, next: Zxid) -> Option<TxnsAfter> {
-        let leads = self.previous.is_some_and(|previous| self.leads(previous, next));
-        (!leads).then_some(TxnsAfter::Gap)
+    /// Checks whether `next` follows the last txn that was read. Returns the result if it does not.
+    fn check_next_link(&self, next: Zxid) -> Option<TxnsAfter> {
+        match self.previous {
+            Some(previous) if self.leads(previous, next) => None,
+            _ => Some(TxnsAfter::Gap),
+        }
     }
 
     /// Whether no txn is missing between the two. Between two epochs the zxids do not show a gap. The snapshot that has made the
     /// gap shows it, but a leader can have written one at the beginning of its epoch without a gap.
     fn leads(&self, previous: Zxid, next: Zxid) -> bool {
         let is_between = |file: &SnapshotFile| previous < file.zxid && file.zxid < next;
-        follows(previous, next)
-            && (previous.epoch() == next.epoch()
-                || self.last_txn_before(next) == Some(previous)
-                || !self.snapshots.iter().any(is_between))
+        if !follows(previous, next) {
+            return false;
+        }
+        if previous.epoch() == next.epoch() || self.last_txn_before(next) == Some(previous) {
+            return true;
+        }
+        !self.snapshots.iter().any(is_between)
     }
 
     /// The last txn before the epoch of `zxid`, if it is known.
@@ -381,7 +392,9 @@ mod tests {
     fn each_answer_continues_the_one_before() {
         let disk = log(&[&[(1, 1), (1, 2), (1, 3), (1, 4)], &[(1, 5), (2, 1)]]);
         let known = history((2, 1), &[]);
-        let (mut last, mut position, mut all) = (zxid((1, 0)), None, Vec::new());
+        let mut last = zxid((1, 0));
+        let mut position = None;
+        let mut all = Vec::new();
         while let TxnsAfter::Found(part) =
             find_txns_after(&disk, last, &known, position.as_ref(), 100, 1 << 20).expect("a sound log")
         {

@@ -251,8 +251,9 @@ impl IntakePass<'_> {
             Some(slot) => slot,
             None => self.context.admission.outstanding.ask(1, self.context.waker),
         };
-        // The write is in flight already, so it counts even if the pool is full.
-        slot.is_granted(Overdraft::Allowed);
+        // The write is in flight already, so it counts even if the pool is full. With this overdraft, a slot that still waits
+        // leaves the queue and is granted now.
+        let _always_granted = slot.is_granted(Overdraft::Allowed);
         write.slot = Some(slot);
     }
 
