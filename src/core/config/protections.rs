@@ -186,7 +186,12 @@ impl SharedSettings {
         // yet, so the rules are written as lines and read like stored settings.
         let mut lines = String::new();
         for (name, rule) in self.stricter_rules_in(untrusted) {
-            lines += &format!("appRule.{name}={rule}\n");
+            let line = format!("appRule.{name}={rule}");
+            // An escape in a subject can stand for a line end, at which the identity would become another one.
+            if !line.contains(char::is_control) {
+                lines += &line;
+                lines.push('\n');
+            }
         }
         let stricter = Self::parse(lines.as_bytes());
         self.with_revocations_of(untrusted).overlaid(stricter)
@@ -264,6 +269,14 @@ mod tests {
             let [known, untrusted] = [known, untrusted].map(|text| SharedSettings::parse(text.as_bytes()));
             assert_eq!(known.with_refusals_of(&untrusted).text(), expected);
         }
+    }
+
+    #[test]
+    fn an_untrusted_rule_cannot_reach_a_known_identity_by_an_escape() {
+        let known = SharedSettings::parse(b"appRule.a=path=/a enforce for x509:CN=a\n");
+        let untrusted = SharedSettings::parse(br"appRule.b=path=/b enforce for x509:CN=a\0Ax");
+        assert_eq!(untrusted.rules().count(), 1);
+        assert_eq!(known.with_refusals_of(&untrusted), known);
     }
 
     #[test]
