@@ -42,8 +42,8 @@ pub(super) fn check(
         let reason = format!("because {reader} non-ASCII characters in this file differently");
         anyhow::ensure!(
             !is_empty,
-            "{key}: {dir} is empty, and the data are in {other}, {reason}; zkd does not start; move everything in {other} \
-             into {dir}"
+            "{key}: {dir} is empty, and the data are in {other}, {reason}; zkd does not start; make {dir} a symbolic \
+             link to {other}, so that a rollback finds the data too"
         );
         let text = format!(
             "{key}: there are also data in {other}, {reason}; zkd uses only {dir}; if znodes are missing, they may be in \

@@ -42,7 +42,7 @@ fn assert_refuses(server: &mut Server, key: &str, now: &str, before: &str, reade
 }
 
 #[test]
-fn data_under_another_spelling_are_found_and_open_after_a_move() {
+fn data_under_another_spelling_are_found_and_open_through_a_link() {
     let cases: [(&str, &[u8], &str, &str, &str); 7] = [
         ("dataDir", b"donn\xe9es", "données", REPLACED, FIRST_RELEASE),
         ("dataLogDir", b"donn\xe9es", "données", REPLACED, FIRST_RELEASE),
@@ -58,7 +58,8 @@ fn data_under_another_spelling_are_found_and_open_after_a_move() {
         let mut server = server_with_data(key, before);
         configure(&server, &[key.as_bytes(), b"=", value, b"\n"].concat());
         assert_refuses(&mut server, key, now, before, reader);
-        fs::rename(directory(&server, before), directory(&server, now)).expect("moved");
+        assert!(server.log().contains(&format!("make {now} a symbolic link to {before}")));
+        std::os::unix::fs::symlink(directory(&server, before), directory(&server, now)).expect("a link");
         server.start();
         assert_eq!(server.connect().get("/kept").expect("kept").0, "data", "{key}={now}");
     }
