@@ -85,6 +85,14 @@ impl RealDisk {
         Ok(disk)
     }
 
+    /// Whether another process has locked one of the directories. Creates nothing.
+    #[must_use]
+    pub fn is_in_use(directories: &Directories) -> bool {
+        [&directories.data_dir, &directories.data_log_dir]
+            .into_iter()
+            .any(|root| Directory::open(&root.join(VERSION_DIR)).is_ok_and(|dir| lock(&dir) == LockResult::Taken))
+    }
+
     /// Creates missing directories and locks the directories.
     ///
     /// # Errors

@@ -47,6 +47,9 @@ use super::server_error::ServerError;
 use super::server_view::{client_context, server_view};
 use crate::admin::{BackupService, ConfigReloader, ServerView, announce, start_history, user_name};
 
+/// How long a start waits for the directories of a server that may be exiting.
+const PREDECESSOR_EXITS_WITHIN: Duration = Duration::from_secs(3);
+
 /// How long connections may take to send their last responses when the server stops.
 const CLOSE_CONNECTIONS_MAX: Duration = Duration::from_millis(500);
 
@@ -95,6 +98,7 @@ impl Server {
         let started_at = clock.now().instant;
 
         fit_allocator_to(&settings.host, settings.budget.threads);
+        wait_for_predecessor(settings);
         let tls_keys = TlsKeys::load(settings)?;
         let http_ports = HttpPorts::open(settings, &tls_keys)?;
         let disk = lock_data_directories(settings)?;
@@ -250,6 +254,20 @@ fn with_whereabouts(reason: String, disk: &RealDisk, missing: Option<&str>) -> S
             **disk.snapshot_dir(),
             refuges.join(" and ")
         ),
+    }
+}
+
+/// Gives a server that was just told to stop the time to exit. Scripts start the next one without waiting, which works with Apache
+/// because a JVM starts slowly.
+fn wait_for_predecessor(settings: &ServerSettings) {
+    let directories = settings.directories();
+    if !RealDisk::is_in_use(&directories) {
+        return;
+    }
+    tracing::info!("waiting for another process to release the data directories");
+    let began = Instant::now();
+    while began.elapsed() < PREDECESSOR_EXITS_WITHIN && RealDisk::is_in_use(&directories) {
+        std::thread::sleep(Duration::from_millis(20));
     }
 }
 
