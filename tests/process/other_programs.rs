@@ -188,6 +188,87 @@ fn files_that_are_restored_before_a_restart_are_neither_undone_nor_mixed() {
     }
 }
 
+/// Does what `rsync --delete` does, while the server is paused: files that are equal to those in the backup stay untouched.
+fn mirror(backup: &BTreeMap<PathBuf, Vec<u8>>, server: &Server) {
+    server.signal(Signal::STOP);
+    for (path, bytes) in contents(&server.data_dir().join("version-2")) {
+        if backup.get(&path) != Some(&bytes) {
+            fs::remove_file(path).expect("removes");
+        }
+    }
+    for (path, bytes) in backup.iter().filter(|(path, _)| !path.exists()) {
+        fs::write(path, bytes).expect("writes");
+    }
+    server.signal(Signal::CONT);
+}
+
+#[test]
+fn a_backup_that_is_mirrored_under_a_running_server_is_served_after_the_restart() {
+    let mut server = backup_with(&["/restored"]);
+    let backup = contents(&server.data_dir().join("version-2"));
+    for path in ["/later", "/last"] {
+        server.start();
+        server.connect().create(path, "").expect("created");
+        assert!(server.stop().success());
+    }
+    server.start();
+    let _has_a_new_log = server.connect();
+    mirror(&backup, &server);
+    assert_eq!(server.stop().code(), Some(16));
+    assert!(server.log().contains("version-2.saved."));
+    server.start();
+    let mut children = server.connect().children("/").expect("listed");
+    children.sort();
+    assert_eq!(children, ["restored", "zookeeper"]);
+}
+
+#[test]
+fn a_backup_that_is_mirrored_under_running_members_is_served_after_their_restart() {
+    let mut ensemble = Ensemble::start(3, "");
+    let write_and_stop = |ensemble: &mut Ensemble, path: &str| {
+        ensemble[ensemble.leader()].connect().create(path, "").expect("created");
+        for sid in ensemble.sids() {
+            eventually("the member has the write", || ensemble[sid].connect().get(path).ok());
+        }
+        ensemble.sids().for_each(|sid| drop(ensemble[sid].stop()));
+    };
+    let launch = |ensemble: &mut Ensemble| ensemble.sids().for_each(|sid| ensemble[sid].launch());
+    write_and_stop(&mut ensemble, "/restored");
+    let backups: Vec<_> = ensemble.sids().map(|sid| contents(&ensemble[sid].data_dir().join("version-2"))).collect();
+    launch(&mut ensemble);
+    write_and_stop(&mut ensemble, "/later");
+    launch(&mut ensemble);
+    ensemble[ensemble.leader()].connect().create("/last", "").expect("created");
+    for (sid, backup) in ensemble.sids().zip(&backups) {
+        eventually("the member has a new log", || ensemble[sid].connect().get("/last").ok());
+        mirror(backup, &ensemble[sid]);
+    }
+    for sid in ensemble.sids() {
+        assert_eq!(ensemble[sid].stop().code(), Some(16));
+    }
+    launch(&mut ensemble);
+    let mut children = ensemble[ensemble.leader()].connect().children("/").expect("listed");
+    children.sort();
+    assert_eq!(children, ["restored", "zookeeper"]);
+}
+
+#[test]
+fn old_files_that_are_only_added_are_no_restore() {
+    let mut server = backup_with(&["/first"]);
+    let backup = contents(&server.data_dir().join("version-2"));
+    server.start();
+    server.connect().create("/second", "").expect("created");
+    assert!(server.stop().success());
+    server.start();
+    server.connect().create("/third", "").expect("created");
+    for (path, bytes) in &backup {
+        fs::write(path, bytes).expect("writes");
+    }
+    assert!(server.stop().success());
+    server.start();
+    assert_eq!(server.connect().children("/").expect("listed").len(), 4);
+}
+
 #[test]
 fn files_that_are_put_back_or_compressed_are_no_restore() {
     for (removal, later) in [

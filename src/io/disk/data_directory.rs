@@ -78,6 +78,15 @@ pub enum Writer {
     Unknown,
 }
 
+/// What becomes of a server's snapshots and logs when it gives way to restored data.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OwnFiles {
+    /// It has written them after the deletion, so they would undo the restore.
+    GoAlong,
+    /// The restore has left them in place, because they are a part of the backup.
+    Stay,
+}
+
 /// The result of an attempt to lock a directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LockResult {
@@ -192,12 +201,15 @@ impl DataDirectory {
         self.continue_in(&new)
     }
 
-    /// Leaves the directory to the data that somebody has put there. What this server has written goes to a
-    /// [`refuge`](Self::refuge), and so does all that it writes from now on. `views` are the values that stand for this directory:
+    /// Leaves the directory to the data that somebody has put there. All that this server writes from now on goes to a
+    /// [`refuge`](Self::refuge). `views` are the values that stand for this directory:
     /// two, if it has both snapshots and logs.
-    pub(super) fn give_way(&self, views: &[&Self], records: &[&str]) -> io::Result<()> {
+    pub(super) fn give_way(&self, views: &[&Self], own_files: OwnFiles, records: &[&str]) -> io::Result<()> {
         let _publishing: Vec<_> = views.iter().map(|view| view.publishing.lock()).collect();
-        let mut own = self.files.names()?;
+        let mut own = match own_files {
+            OwnFiles::GoAlong => self.files.names()?,
+            OwnFiles::Stay => Vec::new(),
+        };
         own.retain(|name| views.iter().any(|view| view.compare(name) == Writer::ThisServer));
         let left = self.files.subdirectory(".")?;
         let refuge = self.create_refuge()?;

@@ -12,7 +12,7 @@ use zkd_core::database::storage::snapshot_files::{SnapshotFile, list_snapshots, 
 use zkd_core::database::storage::{Dir, Disk};
 
 use super::atomic_file::{NewFile, replace};
-use super::data_directory::{DataDirectory, LockResult, Writer, are_same, lock};
+use super::data_directory::{DataDirectory, LockResult, OwnFiles, Writer, are_same, lock};
 use super::direct_io::PieceSize;
 use super::directory::Directory;
 use super::file_stamp::identity_of;
@@ -151,12 +151,12 @@ impl RealDisk {
     ///
     /// # Errors
     /// File system errors.
-    pub fn give_way(&self, records: &[&str]) -> io::Result<()> {
+    pub fn give_way(&self, own_files: OwnFiles, records: &[&str]) -> io::Result<()> {
         if are_same(&self.snapshots, &self.logs)? {
-            return self.snapshots.give_way(&[&self.snapshots, &self.logs], records);
+            return self.snapshots.give_way(&[&self.snapshots, &self.logs], own_files, records);
         }
-        self.logs.give_way(&[&self.logs], records)?;
-        self.snapshots.give_way(&[&self.snapshots], records)
+        self.logs.give_way(&[&self.logs], own_files, records)?;
+        self.snapshots.give_way(&[&self.snapshots], own_files, records)
     }
 
     /// The directory in which the [`LogWriter`](super::LogWriter) writes.

@@ -72,7 +72,7 @@ impl FileWatch {
             kept: Arc::clone(&data.kept),
             attempts: 0,
             last_attempt: Instant::now(),
-            restore_watch: RestoreWatch::new(data.snapshots.compression),
+            restore_watch: RestoreWatch::new(data.snapshots.compression, &data.disk),
         };
         let (requests, asked) = channel();
         thread::Builder::new().name("file-watch".to_owned()).spawn(move || watcher.run(&asked))?;
