@@ -230,7 +230,7 @@ fn a_backup_that_is_mirrored_under_running_members_is_served_after_their_restart
         for sid in ensemble.sids() {
             eventually("the member has the write", || ensemble[sid].connect().get(path).ok());
         }
-        ensemble.sids().for_each(|sid| drop(ensemble[sid].stop()));
+        ensemble.sids().for_each(|sid| assert!(ensemble[sid].stop().success()));
     };
     let launch = |ensemble: &mut Ensemble| ensemble.sids().for_each(|sid| ensemble[sid].launch());
     write_and_stop(&mut ensemble, "/restored");

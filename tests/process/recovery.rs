@@ -243,7 +243,7 @@ fn the_member_whose_copy_is_the_newest_gets_a_command_too() {
 fn a_start_waits_for_a_predecessor_that_is_still_exiting() {
     let mut server = Server::standalone("");
     server.kill();
-    let predecessor = std::fs::File::open(server.data_dir().join("version-2")).expect("opens");
+    let predecessor = fs::File::open(server.data_dir().join("version-2")).expect("opens");
     predecessor.lock().expect("locks");
     server.launch();
     eventually("the server waits", || server.log().contains("waiting for another process").then_some(()));

@@ -1,8 +1,8 @@
 //! Notices that somebody restores a backup into the directories of the running server.
 //!
 //! People delete all files and copy the backup, or run `rsync --delete`, and then restart. That works with Apache. But this server
-//! writes deleted files again, and those would undo the restore or be mixed with it. So it gives way, and
-//! its next start finds what Apache's would.
+//! writes deleted files again, and those would undo the restore or be mixed with it. So it gives way, and its next start
+//! finds what Apache's would.
 
 use std::io;
 use std::time::{Duration, Instant};
