@@ -39,8 +39,8 @@ use crate::wire::ids::{Epoch, LinkId, Sid, Zxid};
 use crate::wire::txn::TxnHeader;
 
 /// How long a server takes no part in elections if another one has its `myid`: both would vote, and there could be two
-/// leaders.
-const DUPLICATE_MYID_PAUSE: Millis = Millis(30_000);
+/// leaders. It is shorter than usual session timeouts, because the other may be a predecessor that is about to stop.
+const DUPLICATE_MYID_PAUSE: Millis = Millis(5000);
 
 /// While it synchronises, a learner asks its leader to wait for at most this multiple of `initLimit`: an Apache learner has that
 /// limit for one flush, and this one needs three.
@@ -440,7 +440,7 @@ impl Learner {
                 self.leader_info(peer, now, epoch, features)
             }
             (LearnerPhase::AwaitingEpoch, Packet::DuplicateMyid) => Err(Leave::for_a_while(
-                "another server with the same myid follows the leader, so this one stays out of the ensemble for 30 s; \
+                "another server with the same myid follows the leader, so this one stays out of the ensemble for 5 s; \
                  give one of them a different myid and its own server.N entry",
                 DUPLICATE_MYID_PAUSE,
             )),

@@ -127,6 +127,7 @@ pub(crate) fn packet_bytes(from: Node, words: &[&str], requested: Option<Session
         }
         "NEWLEADER" => Packet::NewLeader { zxid: place()?, config: None },
         "UPTODATE" => Packet::UpToDate,
+        "DuplicateMyid" => Packet::DuplicateMyid,
         "PROPOSAL" | "INFORM" => {
             let zxid = place()?;
             let bytes = match words.get(2) {
