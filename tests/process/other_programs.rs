@@ -189,9 +189,9 @@ fn files_that_are_restored_before_a_restart_are_neither_undone_nor_mixed() {
 }
 
 /// Does what `rsync --delete` does, while the server is paused: files that are equal to those in the backup stay untouched.
-fn mirror(backup: &BTreeMap<PathBuf, Vec<u8>>, server: &Server) {
+fn mirror(backup: &BTreeMap<PathBuf, Vec<u8>>, root: &Path, server: &Server) {
     server.signal(Signal::STOP);
-    for (path, bytes) in contents(&server.data_dir().join("version-2")) {
+    for (path, bytes) in contents(&root.join("version-2")) {
         if backup.get(&path) != Some(&bytes) {
             fs::remove_file(path).expect("removes");
         }
@@ -204,22 +204,38 @@ fn mirror(backup: &BTreeMap<PathBuf, Vec<u8>>, server: &Server) {
 
 #[test]
 fn a_backup_that_is_mirrored_under_a_running_server_is_served_after_the_restart() {
-    let mut server = backup_with(&["/restored"]);
-    let backup = contents(&server.data_dir().join("version-2"));
-    for path in ["/later", "/last"] {
+    for names in [&["data"][..], &["data", "logs"], &["logs", "data"]] {
+        let mut server = Server::new("");
+        let data_dir = server.data_dir();
+        let root = |name: &str| if name == "logs" { data_dir.with_extension("logs") } else { data_dir.clone() };
+        if names.contains(&"logs") {
+            server.configure(&format!("dataLogDir={}\n", root("logs").display()));
+        }
+        let write_and_stop = |server: &mut Server, path: &str| {
+            server.start();
+            server.connect().create(path, "").expect("created");
+            assert!(server.stop().success());
+        };
+        write_and_stop(&mut server, "/restored");
+        let backups: Vec<_> = names.iter().map(|name| contents(&root(name).join("version-2"))).collect();
+        write_and_stop(&mut server, "/later");
+        write_and_stop(&mut server, "/last");
+        let snapshots = files(&server, "snapshot.");
         server.start();
-        server.connect().create(path, "").expect("created");
-        assert!(server.stop().success());
+        let _has_a_new_log = server.connect();
+        eventually("the start has written its snapshot", || {
+            files(&server, "snapshot.").into_iter().find(|file| !snapshots.contains(file))
+        });
+        for (name, backup) in names.iter().zip(&backups) {
+            mirror(backup, &root(name), &server);
+            eventually("the server gives way", || server.log().contains("version-2.saved.").then_some(()));
+        }
+        assert_eq!(server.stop().code(), Some(16));
+        server.start();
+        let mut children = server.connect().children("/").expect("listed");
+        children.sort();
+        assert_eq!(children, ["restored", "zookeeper"], "{names:?}");
     }
-    server.start();
-    let _has_a_new_log = server.connect();
-    mirror(&backup, &server);
-    assert_eq!(server.stop().code(), Some(16));
-    assert!(server.log().contains("version-2.saved."));
-    server.start();
-    let mut children = server.connect().children("/").expect("listed");
-    children.sort();
-    assert_eq!(children, ["restored", "zookeeper"]);
 }
 
 #[test]
@@ -241,7 +257,7 @@ fn a_backup_that_is_mirrored_under_running_members_is_served_after_their_restart
     ensemble[ensemble.leader()].connect().create("/last", "").expect("created");
     for (sid, backup) in ensemble.sids().zip(&backups) {
         eventually("the member has a new log", || ensemble[sid].connect().get("/last").ok());
-        mirror(backup, &ensemble[sid]);
+        mirror(backup, &ensemble[sid].data_dir(), &ensemble[sid]);
     }
     for sid in ensemble.sids() {
         assert_eq!(ensemble[sid].stop().code(), Some(16));

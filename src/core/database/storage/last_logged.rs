@@ -92,6 +92,13 @@ pub fn read_last_logged(disk: &dyn Disk) -> io::Result<LastLoggedFiles> {
     Ok(files)
 }
 
+/// The zxid in the file of one directory; `None` if it cannot be read.
+#[must_use]
+pub fn last_logged_in(disk: &dyn Disk, dir: Dir) -> Option<Zxid> {
+    let Ok(Some(bytes)) = read_if_exists(disk, dir, LAST_LOGGED_FILE) else { return None };
+    Some(LastLogged::parse(&String::from_utf8_lossy(&bytes))?.zxid)
+}
+
 /// Records that everything up to `zxid` is on stable storage. Files with a higher zxid stay as they are.
 ///
 /// # Errors

@@ -8,8 +8,9 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use zkd_core::config::Compression;
+use zkd_core::database::storage::Dir;
 use zkd_core::database::storage::flushed_zxid::FLUSHED_FILE;
-use zkd_core::database::storage::last_logged::{LAST_LOGGED_FILE, read_last_logged};
+use zkd_core::database::storage::last_logged::{LAST_LOGGED_FILE, last_logged_in};
 use zkd_core::wire::ids::Zxid;
 use zkd_io::disk::{FileStamp, OwnFiles, RealDisk, Writer};
 
@@ -25,8 +26,8 @@ pub(super) struct RestoreWatch {
     /// How this server compresses its own snapshots.
     compression: Compression,
     wipe: Option<Wipe>,
-    /// What `lastLoggedZxid` had at the last check.
-    last_logged: Option<Zxid>,
+    /// What `lastLoggedZxid` had in each directory at the last check.
+    last_logged: [(Dir, Option<Zxid>); 2],
 }
 
 /// Another program has removed all snapshots and the newest log. Apache would have no database left then.
@@ -38,7 +39,8 @@ struct Wipe {
 
 impl RestoreWatch {
     pub(super) fn new(compression: Compression, disk: &RealDisk) -> Self {
-        Self { compression, wipe: None, last_logged: last_logged(disk) }
+        let last_logged = [Dir::Snapshots, Dir::Logs].map(|dir| (dir, last_logged_in(disk, dir)));
+        Self { compression, wipe: None, last_logged }
     }
 
     /// Gives way if the files were restored. This must come before anything that writes them again.
@@ -65,33 +67,28 @@ impl RestoreWatch {
         Ok(())
     }
 
-    /// Whether another program has removed the newest log, and has put back an earlier `lastLoggedZxid`. No job that only deletes
-    /// files does that. If the server truncates its log itself, it misses no log.
+    /// Whether another program has removed a needed file, and has put back an earlier `lastLoggedZxid`. No job that only deletes
+    /// files does that. One directory is enough, because people restore one after the other.
     fn has_gone_back(&mut self, disk: &RealDisk, needed: &NeededFiles) -> io::Result<bool> {
-        let Some(found) = last_logged(disk) else { return Ok(false) };
-        let is_earlier = self.last_logged.is_some_and(|before| found < before);
-        self.last_logged = Some(found);
-        Ok(is_earlier && lacks_newest_log(disk, needed)?)
+        let mut is_earlier = false;
+        for (dir, before) in &mut self.last_logged {
+            let Some(found) = last_logged_in(disk, *dir) else { continue };
+            is_earlier |= before.is_some_and(|before| found < before);
+            *before = Some(found);
+        }
+        // If the server truncates its log itself, no file is missing.
+        Ok(is_earlier && needed.find_missing(disk)?.is_some())
     }
-}
-
-fn last_logged(disk: &RealDisk) -> Option<Zxid> {
-    let last = read_last_logged(disk).ok()?.last?;
-    Some(last.zxid)
 }
 
 fn is_wiped(disk: &RealDisk, needed: &NeededFiles) -> io::Result<bool> {
-    if !lacks_newest_log(disk, needed)? {
-        return Ok(false);
-    }
-    Ok(disk.snapshot_writers()?.iter().all(|(writer, _)| matches!(writer, Writer::AnotherProgram(_))))
-}
-
-fn lacks_newest_log(disk: &RealDisk, needed: &NeededFiles) -> io::Result<bool> {
     // The usual case needs no listing of the directories.
     if needed.has_newest_log(disk) {
         return Ok(false);
     }
     // That log may just have been purged. The listing learns of newer ones.
-    Ok(needed.find_missing(disk)?.is_some() && !needed.has_newest_log(disk))
+    if needed.find_missing(disk)?.is_none() || needed.has_newest_log(disk) {
+        return Ok(false);
+    }
+    Ok(disk.snapshot_writers()?.iter().all(|(writer, _)| matches!(writer, Writer::AnotherProgram(_))))
 }
