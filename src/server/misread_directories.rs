@@ -38,12 +38,14 @@ pub(super) fn check(
             continue;
         };
         let is_empty = !has_data(dir);
-        let (dir, other) = (dir.display(), other.display());
+        let link = format!("{} a symbolic link to {}", for_link(dir).display(), for_link(&other).display());
+        let dir = dir.display();
+        let other = other.display();
         let reason = format!("because {reader} non-ASCII characters in this file differently");
         anyhow::ensure!(
             !is_empty,
-            "{key}: {dir} is empty, and the data are in {other}, {reason}; zkd does not start; make {dir} a symbolic \
-             link to {other}, so that a rollback finds the data too"
+            "{key}: {dir} is empty, and the data are in {other}, {reason}; zkd does not start; make {link}, \
+             so that a rollback finds the data too"
         );
         let text = format!(
             "{key}: there are also data in {other}, {reason}; zkd uses only {dir}; if znodes are missing, they may be in \
@@ -52,6 +54,11 @@ pub(super) fn check(
         config.notes.push(ConfigNote { level: NoteLevel::Warning, text });
     }
     Ok(())
+}
+
+/// A path as `ln -s` needs it: absolute, and without a slash at its end.
+fn for_link(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).components().collect()
 }
 
 fn has_data(dir: &Path) -> bool {

@@ -58,8 +58,12 @@ fn data_under_another_spelling_are_found_and_open_through_a_link() {
         let mut server = server_with_data(key, before);
         configure(&server, &[key.as_bytes(), b"=", value, b"\n"].concat());
         assert_refuses(&mut server, key, now, before, reader);
-        assert!(server.log().contains(&format!("make {now} a symbolic link to {before}")));
-        std::os::unix::fs::symlink(directory(&server, before), directory(&server, now)).expect("a link");
+        let log = server.log();
+        let (_, advice) = log.split_once("; make ").expect("a remedy");
+        let (link, rest) = advice.split_once(" a symbolic link to ").expect("a link");
+        let (target, _) = rest.split_once(", so that").expect("its target");
+        assert!(link.starts_with('/') && target.starts_with('/'), "{advice}");
+        std::os::unix::fs::symlink(target, link).expect("linked");
         server.start();
         assert_eq!(server.connect().get("/kept").expect("kept").0, "data", "{key}={now}");
     }
