@@ -96,10 +96,10 @@ pub(crate) fn name_in_log(target: &str) -> Cow<'_, str> {
     replace_beginning(target, ALIASES.iter().map(|alias| (alias.module, alias.name)))
 }
 
-/// What the log calls a module that a filter names: by its path, or as any release has called it.
+/// What the log calls a module that a filter names as any release has called it.
 fn name_in_filter(written: &str) -> String {
     let earlier = ALIASES.iter().flat_map(|alias| alias.earlier.iter().map(|earlier| (*earlier, alias.name)));
-    replace_beginning(&name_in_log(written), earlier).into_owned()
+    replace_beginning(written, earlier).into_owned()
 }
 
 /// Lets an event pass if its level is enabled for its name in the log.
@@ -167,9 +167,7 @@ mod tests {
 
     #[test]
     fn a_filter_may_use_the_name_of_any_release() {
-        for name in
-            ["zkd", "zkd::server::node::log_files", "zkd::node", "zkd::node::log_files", "zkd_server", LOG_FILES]
-        {
+        for name in ["zkd", "zkd::server::node::log_files", "zkd::node", "zkd::node::log_files"] {
             let filter = LogFilter::new(&format!("warn,{name}=debug"));
             assert!(filter.passes(LOG_FILES, Level::DEBUG), "{name}");
             assert!(!filter.passes(LOG_FILES, Level::TRACE), "{name}");
