@@ -57,3 +57,10 @@ impl LockedDirectory {
         Ok(())
     }
 }
+
+impl Drop for LockedDirectory {
+    /// Closing would not release the lock while a child process that is just starting shares the descriptor.
+    fn drop(&mut self) {
+        let _closing_follows = self.file.unlock();
+    }
+}
