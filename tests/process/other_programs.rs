@@ -202,6 +202,21 @@ fn mirror(backup: &BTreeMap<PathBuf, Vec<u8>>, root: &Path, server: &Server) {
     server.signal(Signal::CONT);
 }
 
+/// A server writes `lastLoggedZxid` in the background after a log has begun. If that comes last, the restore has to be repeated.
+fn restore_by_mirror(backup: &BTreeMap<PathBuf, Vec<u8>>, root: &Path, server: &Server) {
+    mirror(backup, root, server);
+    let record = root.join("version-2/lastLoggedZxid");
+    eventually("the server gives way", || {
+        if server.log().contains("a data directory was moved") {
+            return Some(());
+        }
+        if fs::read(&record).is_ok_and(|found| found != backup[&record]) {
+            mirror(backup, root, server);
+        }
+        None
+    });
+}
+
 #[test]
 fn a_backup_that_is_mirrored_under_a_running_server_is_served_after_the_restart() {
     for names in [&["data"][..], &["data", "logs"], &["logs", "data"]] {
@@ -227,8 +242,7 @@ fn a_backup_that_is_mirrored_under_a_running_server_is_served_after_the_restart(
             files(&server, "snapshot.").into_iter().find(|file| !snapshots.contains(file))
         });
         for (name, backup) in names.iter().zip(&backups) {
-            mirror(backup, &root(name), &server);
-            eventually("the server gives way", || server.log().contains("version-2.saved.").then_some(()));
+            restore_by_mirror(backup, &root(name), &server);
         }
         assert_eq!(server.stop().code(), Some(16));
         server.start();
@@ -257,7 +271,7 @@ fn a_backup_that_is_mirrored_under_running_members_is_served_after_their_restart
     ensemble[ensemble.leader()].connect().create("/last", "").expect("created");
     for (sid, backup) in ensemble.sids().zip(&backups) {
         eventually("the member has a new log", || ensemble[sid].connect().get("/last").ok());
-        mirror(backup, &ensemble[sid].data_dir(), &ensemble[sid]);
+        restore_by_mirror(backup, &ensemble[sid].data_dir(), &ensemble[sid]);
     }
     for sid in ensemble.sids() {
         assert_eq!(ensemble[sid].stop().code(), Some(16));

@@ -58,8 +58,8 @@ fn watch(client: &mut Client, path: &str) -> Result<(), ErrorCode> {
 
 #[test]
 fn log_filters_name_the_modules_of_a_server_without_their_folders() {
-    const MEMORY_LIMIT: &str = "INFO zkd_server::node::memory_watch: memory limit";
-    const FILES_COMPLETE: &str = "INFO zkd_server::node::file_watch: the files are complete again";
+    const MEMORY_LIMIT: &str = "INFO zkd::server::node::memory_watch: memory limit";
+    const FILES_COMPLETE: &str = "INFO zkd::server::node::file_watch: the files are complete again";
     let mut server = Server::new("");
     server.set_variable("RUST_LOG", "error,zkd::server::node::memory_watch=info");
     server.start();
