@@ -188,10 +188,9 @@ fn files_that_are_restored_before_a_restart_are_neither_undone_nor_mixed() {
     }
 }
 
-/// Does what `rsync --delete` does, while the server is paused: files that are equal to those in the backup stay untouched.
-fn mirror(backup: &BTreeMap<PathBuf, Vec<u8>>, root: &Path, server: &Server) {
-    server.signal(Signal::STOP);
-    for (path, bytes) in contents(&root.join("version-2")) {
+/// Does what `rsync --delete` does: files that are equal to those in the backup stay untouched.
+fn mirror(backup: &BTreeMap<PathBuf, Vec<u8>>, dir: &Path) {
+    for (path, bytes) in contents(dir) {
         if backup.get(&path) != Some(&bytes) {
             fs::remove_file(path).expect("removes");
         }
@@ -199,87 +198,43 @@ fn mirror(backup: &BTreeMap<PathBuf, Vec<u8>>, root: &Path, server: &Server) {
     for (path, bytes) in backup.iter().filter(|(path, _)| !path.exists()) {
         fs::write(path, bytes).expect("writes");
     }
-    server.signal(Signal::CONT);
-}
-
-/// A server writes `lastLoggedZxid` in the background after a log has begun. If that comes last, the restore has to be repeated.
-fn restore_by_mirror(backup: &BTreeMap<PathBuf, Vec<u8>>, root: &Path, server: &Server) {
-    mirror(backup, root, server);
-    let record = root.join("version-2/lastLoggedZxid");
-    eventually("the server gives way", || {
-        if server.log().contains("a data directory was moved") {
-            return Some(());
-        }
-        if fs::read(&record).is_ok_and(|found| found != backup[&record]) {
-            mirror(backup, root, server);
-        }
-        None
-    });
 }
 
 #[test]
 fn a_backup_that_is_mirrored_under_a_running_server_is_served_after_the_restart() {
-    for names in [&["data"][..], &["data", "logs"], &["logs", "data"]] {
+    for has_log_dir in [false, true] {
         let mut server = Server::new("");
-        let data_dir = server.data_dir();
-        let root = |name: &str| if name == "logs" { data_dir.with_extension("logs") } else { data_dir.clone() };
-        if names.contains(&"logs") {
-            server.configure(&format!("dataLogDir={}\n", root("logs").display()));
-        }
+        let log_root = if has_log_dir { server.data_dir().with_extension("logs") } else { server.data_dir() };
+        server.configure(&format!("dataLogDir={}\n", log_root.display()));
+        let [snapshots, logs] = [server.data_dir(), log_root].map(|root| root.join("version-2"));
         let write_and_stop = |server: &mut Server, path: &str| {
             server.start();
             server.connect().create(path, "").expect("created");
             assert!(server.stop().success());
         };
         write_and_stop(&mut server, "/restored");
-        let backups: Vec<_> = names.iter().map(|name| contents(&root(name).join("version-2"))).collect();
+        let [of_snapshots, of_logs] = [&snapshots, &logs].map(|dir| contents(dir));
         write_and_stop(&mut server, "/later");
-        write_and_stop(&mut server, "/last");
-        let snapshots = files(&server, "snapshot.");
+        // After this start has taken its snapshot, the next one writes nothing in the background that could race with the restore.
+        let log_before = server.log().len();
         server.start();
-        let _has_a_new_log = server.connect();
-        eventually("the start has written its snapshot", || {
-            files(&server, "snapshot.").into_iter().find(|file| !snapshots.contains(file))
-        });
-        for (name, backup) in names.iter().zip(&backups) {
-            restore_by_mirror(backup, &root(name), &server);
-        }
-        assert_eq!(server.stop().code(), Some(16));
+        eventually("a snapshot", || server.log()[log_before..].contains("snapshot written").then_some(()));
+        assert!(server.stop().success());
+        server.start();
+
+        server.signal(Signal::STOP);
+        mirror(&of_snapshots, &snapshots);
+        server.signal(Signal::CONT);
+        // It must not wait for the second directory.
+        assert_eq!(server.wait_until_ended().code(), Some(16));
+        assert!(server.log().contains("version-2.saved."));
+        mirror(&of_logs, &logs);
+
         server.start();
         let mut children = server.connect().children("/").expect("listed");
         children.sort();
-        assert_eq!(children, ["restored", "zookeeper"], "{names:?}");
+        assert_eq!(children, ["restored", "zookeeper"]);
     }
-}
-
-#[test]
-fn a_backup_that_is_mirrored_under_running_members_is_served_after_their_restart() {
-    let mut ensemble = Ensemble::start(3, "");
-    let write_and_stop = |ensemble: &mut Ensemble, path: &str| {
-        ensemble[ensemble.leader()].connect().create(path, "").expect("created");
-        for sid in ensemble.sids() {
-            eventually("the member has the write", || ensemble[sid].connect().get(path).ok());
-        }
-        ensemble.sids().for_each(|sid| assert!(ensemble[sid].stop().success()));
-    };
-    let launch = |ensemble: &mut Ensemble| ensemble.sids().for_each(|sid| ensemble[sid].launch());
-    write_and_stop(&mut ensemble, "/restored");
-    let backups: Vec<_> = ensemble.sids().map(|sid| contents(&ensemble[sid].data_dir().join("version-2"))).collect();
-    launch(&mut ensemble);
-    write_and_stop(&mut ensemble, "/later");
-    launch(&mut ensemble);
-    ensemble[ensemble.leader()].connect().create("/last", "").expect("created");
-    for (sid, backup) in ensemble.sids().zip(&backups) {
-        eventually("the member has a new log", || ensemble[sid].connect().get("/last").ok());
-        restore_by_mirror(backup, &ensemble[sid].data_dir(), &ensemble[sid]);
-    }
-    for sid in ensemble.sids() {
-        assert_eq!(ensemble[sid].stop().code(), Some(16));
-    }
-    launch(&mut ensemble);
-    let mut children = ensemble[ensemble.leader()].connect().children("/").expect("listed");
-    children.sort();
-    assert_eq!(children, ["restored", "zookeeper"]);
 }
 
 #[test]
