@@ -17,7 +17,7 @@
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let options = Options::new("zk1:2181,zk2:2181/app".parse()?);
-//! let client = Client::start(options, |event| tracing::info!(?event))?;
+//! let client = Client::start(options, |event| println!("{event:?}"))?;
 //! let (data, stat) = client.get_data("/config", Watch::No).wait()?;
 //!
 //! let paths = ["/a", "/b", "/c"];
