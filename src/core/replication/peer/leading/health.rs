@@ -74,7 +74,10 @@ impl Leader {
         };
         let is_absent = |sid| self.learners.values().all(|one| one.sid != Some(sid));
         let has_only_claims = peer.has_only_claims_in_flight();
-        let is_accounted_for = |sid| sid == peer.me() || follows(sid) || (has_only_claims && is_absent(sid));
+        // An Apache server that has logged such a claim cannot join before the claim is committed, which may need its ACK.
+        let is_apache = |sid| peer.members.releases.get(&sid).is_some_and(|features| !features.is_zkd());
+        let may_be_absent = |sid| has_only_claims && !is_apache(sid);
+        let is_accounted_for = |sid| sid == peer.me() || follows(sid) || (may_be_absent(sid) && is_absent(sid));
         if peer.members().voters().all(is_accounted_for) {
             for learner in self.learners.values_mut() {
                 learner.excuse_uncommitted(now.instant, peer.log.committed);
