@@ -96,7 +96,7 @@ pub(crate) fn name_in_log(target: &str) -> Cow<'_, str> {
     replace_beginning(target, ALIASES.iter().map(|alias| (alias.module, alias.name)))
 }
 
-/// What the log calls a module that a filter names as any release has called it.
+/// A name in a filter, with an earlier release's name replaced by the present one.
 fn name_in_filter(written: &str) -> String {
     let earlier = ALIASES.iter().flat_map(|alias| alias.earlier.iter().map(|earlier| (*earlier, alias.name)));
     replace_beginning(written, earlier).into_owned()

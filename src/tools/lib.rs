@@ -1,4 +1,5 @@
-//! zkd's commands, and its replacements for Apache's programs (`apache`). A running server uses none of this.
+//! zkd's commands, and its replacements for Apache's programs (`apache`). A server uses only one check at its start,
+//! that of a container's volumes.
 //!
 //! A command is a module with its options and a function `run`. Begin with [`status`], and with [`connect_args`], by which
 //! commands reach servers.
