@@ -1,4 +1,4 @@
-# Builds the images that replace those of Apache ZooKeeper. docs/containers.md says which one to use.
+# Builds the images that replace those of Apache ZooKeeper. docs/operator-guide/containers.md says which one to use.
 #
 #   docker build --target official .          replaces the official image
 #   docker build --target bitnami .           replaces Bitnami's

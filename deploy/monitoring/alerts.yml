@@ -1,5 +1,5 @@
 # Prometheus alert rules for zkd. Each ensemble needs a scrape job of its own, with an interval of at most a minute.
-# What to do about each alert: docs/monitoring.md, "Alerts".
+# What to do about each alert: docs/operator-guide/monitoring.md, "Alerts".
 groups:
   - name: zookeeper
     rules:

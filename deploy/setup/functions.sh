@@ -60,7 +60,7 @@ find_other_server() {
     fi
 }
 
-# $1 is the result of find_other_server. docs/migration.md has the same procedure.
+# $1 is the result of find_other_server. docs/operator-guide/migration.md has the same procedure.
 explain_other_server() {
     cat <<END
 zkd: the service is not enabled and not started, because $1.

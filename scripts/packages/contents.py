@@ -70,7 +70,12 @@ class Contents:
             install(page, share / "man/man1" / page.name)
         for completion, name in COMPLETIONS.items():
             install(self.manual / "completions" / completion, share / name)
-        for document in (*sorted((ROOT / "docs").glob("*.md")), ROOT / "CHANGELOG.md", ROOT / "LICENSE"):
+        for page in sorted((ROOT / "docs").rglob("*.md")):
+            install(page, share / "doc/zkd" / page.relative_to(ROOT / "docs"))
+        # The units of 0.5.0 and earlier name these paths, and operators keep copies of units.
+        for name in ("backup.md", "migration.md"):
+            install(f"This page has moved to [operator-guide/{name}](operator-guide/{name}).\n", share / "doc/zkd" / name)
+        for document in (ROOT / "CHANGELOG.md", ROOT / "LICENSE"):
             install(document, share / "doc/zkd" / document.name)
         for example in ("zoo_sample.cfg", "zkd-backup.env"):
             install(ROOT / "conf" / example, share / "doc/zkd/examples" / example)

@@ -1,4 +1,4 @@
-//! Generates the command reference, docs/commands.md, from the clap definitions, and tests that the file is current.
+//! Generates the command reference, docs/reference/commands.md, from the clap definitions, and tests that the file is current.
 //!
 //! It uses the definitions and not the rendered `--help`, so the page does not depend on the terminal or the environment.
 
@@ -31,7 +31,7 @@ fn page() -> String {
     push_command(&mut page, &zkd, "zkd", &mut BTreeMap::new());
     let mut connection = ConnectArgs::augment_args(Command::new("zkd"));
     connection.build();
-    page.push_str("## Connection options\n\nSee also [Connect the commands](connecting.md).\n\n");
+    page.push_str("## Connection options\n\nSee also [Connect the commands](../operator-guide/connecting.md).\n\n");
     page.extend(connection.get_arguments().filter(|arg| is_common(arg)).map(argument_item));
     format!("{}\n", page.trim_end())
 }
@@ -195,12 +195,12 @@ fn wrap(text: &str, first: &str, later: &str) -> String {
 
 #[test]
 fn the_command_reference_is_current() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/commands.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/commands.md");
     if env::var_os("UPDATE_COMMANDS").is_some_and(|value| value == "1") {
         fs::write(&file, page()).expect("written");
     }
     let is_current = fs::read_to_string(&file).is_ok_and(|text| text == page());
-    assert!(is_current, "docs/commands.md is stale; run UPDATE_COMMANDS=1 cargo test --bin zkd cli::");
+    assert!(is_current, "docs/reference/commands.md is stale; run UPDATE_COMMANDS=1 cargo test --bin zkd cli::");
 }
 
 #[test]

@@ -111,7 +111,7 @@ fn raise_descriptor_limit() {
 }
 
 /// Disables transparent huge pages. The kernel clears and counts a huge page as a whole, even if little of it is used
-/// (docs/design.md).
+/// (docs/internals/design.md).
 fn disable_huge_pages() {
     if let Err(error) = platform::disable_huge_pages() {
         tracing::debug!(%error, "cannot disable transparent huge pages");

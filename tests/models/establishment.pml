@@ -1,4 +1,4 @@
-/* Steps 4 to 8 of docs/replication.md for three voters, with snapshots, early commits, a server that loses its data, and a
+/* Steps 4 to 8 of docs/internals/replication.md for three voters, with snapshots, early commits, a server that loses its data, and a
    server that runs Apache until it is migrated to zkd. scripts/check-models runs the searches that are listed below.
 
    Elections are arbitrary: any server may try to lead, with any epoch above its promise. Any server may crash or leave its role
@@ -13,7 +13,7 @@
      progress        a learner waits only for a txn that is proposed, or for an epoch that has a quorum without it
 
    A server may lose its log at any time. Assumption: it loses its whole disk, with acceptedEpoch, only when the other servers have
-   promised that epoch too (docs/guarantees.md).
+   promised that epoch too (docs/application-guide/guarantees.md).
 
    Left out: changes of members, observers, purging, fuzzy snapshots, a SNAP where a DIFF is possible, and a DIFF that an Apache
    leader reads from the part of its log that is older than its snapshot.

@@ -1,4 +1,4 @@
-/* Rules C2 to C4 and C7 of docs/replication.md for one session. Its client moves between a zkd follower, which has leases, an
+/* Rules C2 to C4 and C7 of docs/internals/replication.md for one session. Its client moves between a zkd follower, which has leases, an
    Apache member, which has none, and a second zkd server, where it only reads. scripts/check-models runs the searches below.
 
    Leaders run zkd, and there is any number of elections. An election is one step, in which the next leader claims and establishes

@@ -46,7 +46,7 @@ fn reconfigure(at: &Server, id: i64, new: &Server, role: &str) {
     assert!(added.status.success(), "{}", said(&added));
 }
 
-/// The rows of the table in docs/security.md.
+/// The rows of the table in docs/operator-guide/security.md.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Caller {
     Member,
@@ -171,7 +171,7 @@ impl Trial {
 
 /// The cells of a row of the table in the manual.
 fn documented(row: &str) -> Vec<bool> {
-    let manual = include_str!("../../docs/security.md");
+    let manual = include_str!("../../docs/operator-guide/security.md");
     let is_row = |line: &&str| line.starts_with(&format!("| {row},")) || line.starts_with(&format!("| {row} |"));
     let line = manual.lines().find(is_row).expect("a row for each caller");
     line.split('|').skip(2).map(str::trim).filter(|cell| !cell.is_empty()).map(|cell| cell == "yes").collect()

@@ -11,7 +11,7 @@ use regex_lite::{Captures, Regex};
 use crate::texts::texts;
 use crate::{complain, is_in_program, root};
 
-const PAGES: [&str; 2] = ["docs/log-messages.md", "docs/backup.md"];
+const PAGES: [&str; 2] = ["docs/reference/log-messages.md", "docs/operator-guide/backup.md"];
 /// Stands for a value, in messages and in quotes.
 const VALUE: &str = "…";
 /// A quote with fewer words fits too many messages, unless it is the whole message.
@@ -30,37 +30,37 @@ const PASSED_ON: [PassedOn; 6] = [
     PassedOn {
         file: "src/cli/serve.rs",
         message: "{}",
-        page: "docs/configuration.md",
+        page: "docs/reference/configuration.md",
         explanation: "An **unknown key** causes a warning",
     },
     PassedOn {
         file: "src/server/process.rs",
         message: "{error}",
-        page: "docs/troubleshooting.md",
+        page: "docs/operator-guide/troubleshooting.md",
         explanation: "## A server does not start",
     },
     PassedOn {
         file: "src/server/node/recovery/server_data.rs",
         message: "{}",
-        page: "docs/log-messages.md",
+        page: "docs/reference/log-messages.md",
         explanation: "but servers ignore it because of its name",
     },
     PassedOn {
         file: "src/server/node/recovery/server_data.rs",
         message: "{note}",
-        page: "docs/log-messages.md",
+        page: "docs/reference/log-messages.md",
         explanation: "skipped a damaged snapshot",
     },
     PassedOn {
         file: "src/server/reload/mod.rs",
         message: "{warning}",
-        page: "docs/log-messages.md",
+        page: "docs/reference/log-messages.md",
         explanation: "has changed in the file, but has no effect there",
     },
     PassedOn {
         file: "src/core/database/pipeline/audit.rs",
         message: "{line}",
-        page: "docs/security.md",
+        page: "docs/operator-guide/security.md",
         explanation: "## Enable the audit log",
     },
 ];
@@ -152,7 +152,7 @@ fn the_manual_explains_each_warning_and_error() {
     }
     assert!(count > 150, "only {count} messages were found");
     let rule = format!(
-        "messages whose first {QUOTE_WORDS_MIN} or more words docs/log-messages.md does not quote \
+        "messages whose first {QUOTE_WORDS_MIN} or more words docs/reference/log-messages.md does not quote \
          (one that is only {VALUE} needs an entry in PASSED_ON)"
     );
     complain(&rule, &complaints);

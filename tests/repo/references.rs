@@ -1,5 +1,5 @@
 //! Checks that references in code and documents are valid: to files, headings, sections of pages about the protocols
-//! ("zab.md 4.1"), and rows of docs/protocol/features.md ("CL-56").
+//! ("zab.md 4.1"), and rows of docs/internals/protocol/features.md ("CL-56").
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,10 @@ use std::path::Path;
 use crate::texts::{Text, texts};
 use crate::{complain, root};
 
-const PROTOCOL: &str = "docs/protocol";
+const PROTOCOL: &str = "docs/internals/protocol";
+/// A comment may name a page in one of these folders without its path.
+const FOLDERS_OF_PAGES: [&str; 7] =
+    ["", "docs", "docs/operator-guide", "docs/application-guide", "docs/reference", "docs/internals", PROTOCOL];
 const LEAD_NOWHERE: &str = "references that lead nowhere";
 
 fn protocol_page(name: &str) -> String {
@@ -102,7 +105,7 @@ fn references_to_markdown_files_are_valid() {
             let (name, more) = (&text[start..end + 3], text[end + 3..].chars().next());
             let is_name = end > start && !more.is_some_and(char::is_alphanumeric) && !name.starts_with('/');
             let exists = |folder: &Path| root().join(folder).join(name).is_file();
-            if is_name && ![Path::new(""), Path::new("docs"), Path::new(PROTOCOL), beside].into_iter().any(exists) {
+            if is_name && !exists(beside) && !FOLDERS_OF_PAGES.map(Path::new).into_iter().any(exists) {
                 complaints.push(format!("{}: {name}", path.display()));
             }
         }

@@ -1,4 +1,4 @@
-"""Writes the results into the documentation: the table of docs/performance.md, and the README's chart and headline figures."""
+"""Writes the results into the documentation: the table of docs/reference/performance.md, and the README's chart and headline figures."""
 
 import datetime
 import re
@@ -11,7 +11,7 @@ from .conditions import ROOT
 from .published import APACHE, LINES, SECTIONS, Line
 from .record import Record, progress
 
-PAGE, README, CHART = "docs/performance.md", "README.md", "docs/performance.svg"
+PAGE, README, CHART = "docs/reference/performance.md", "README.md", "docs/images/performance.svg"
 BEGIN, END = "<!-- start of the output of scripts/bench --publish -->", "<!-- end of the output of scripts/bench --publish -->"
 REGION = re.compile(f"{re.escape(BEGIN)}.*?{re.escape(END)}", re.S)
 # The chart always has this many of the table's smallest advantages.

@@ -1,4 +1,4 @@
-"""Chooses the figures of the table in docs/performance.md, and those that the README shows."""
+"""Chooses the figures of the table in docs/reference/performance.md, and those that the README shows."""
 
 from dataclasses import dataclass
 

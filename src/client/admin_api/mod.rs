@@ -1,7 +1,7 @@
-//! The requests and responses of the admin server's actions, for the server, the tools and the console. docs/admin-api.md describes
+//! The requests and responses of the admin server's actions, for the server, the tools and the console. docs/reference/admin-api.md describes
 //! their fields. [`http_client`] sends them, and [`overview`] asks all members for their state.
 
-#![expect(missing_docs, reason = "docs/admin-api.md describes the fields")]
+#![expect(missing_docs, reason = "docs/reference/admin-api.md describes the fields")]
 
 pub mod access;
 pub mod http_client;

@@ -1,4 +1,4 @@
-//! The settings that keep applications apart (docs/confinement.md).
+//! The settings that keep applications apart (docs/operator-guide/confinement.md).
 
 use std::fmt;
 

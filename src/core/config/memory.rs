@@ -1,4 +1,4 @@
-//! How much memory a server may use, and how it divides that among its data and its queues (docs/limits.md).
+//! How much memory a server may use, and how it divides that among its data and its queues (docs/reference/limits.md).
 
 use super::values::{ValueResult, ValueText, choice, expected, parse_size};
 use super::{HostResources, MemoryConfig, ThreadPlan};

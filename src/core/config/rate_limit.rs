@@ -1,4 +1,4 @@
-//! `rateLimit.NAME` and `rateLimitMode`: how fast a user or an address may send requests (docs/overload.md).
+//! `rateLimit.NAME` and `rateLimitMode`: how fast a user or an address may send requests (docs/operator-guide/overload.md).
 
 use super::client_name::{identity, split_identity};
 use super::values::{ValueResult, ValueText, expected, parse_size};

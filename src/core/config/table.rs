@@ -1,5 +1,5 @@
 //! The table of settings: one row for each key. Parsing, defaults, reloads, `zkd config`, the comparison of members, the help and
-//! docs/configuration.md are derived from it. `row.rs` explains the parts of a row, and `values.rs` has most of the parsers.
+//! docs/reference/configuration.md are derived from it. `row.rs` explains the parts of a row, and `values.rs` has most of the parsers.
 //!
 //! The defaults are Apache's (features.md, group CF).
 
@@ -58,7 +58,7 @@ settings! {
         members: DynamicConfig = no_key().and("server.N", "", member).and("group.G", "", member).and("weight.N", "", member).file_only();
         /// If false, a single server runs as a one-member ensemble, to which you can add servers later.
         standalone: bool = key("standaloneEnabled", "true", flag).file_only();
-        /// Enables [dynamic reconfiguration](membership.md#dynamic-reconfiguration).
+        /// Enables [dynamic reconfiguration](../operator-guide/membership.md#dynamic-reconfiguration).
         reconfig: bool = key("reconfigEnabled", "false", flag).file_only().must_match(Value);
         /// File that holds the `server.N` entries. With `reconfigEnabled=true`, the server writes it.
         dynamic_file: Option<PathBuf> = optional(DYNAMIC_FILE, "", file).file_only();
@@ -85,7 +85,7 @@ settings! {
         client_keep_alive: bool = key("clientTcpKeepAlive", "false", flag);
         /// Time that a new connection has to request a session, in ms. Also the timeout for [large reports](admin-api.md#large-reports).
         sessionless_ms: u64 = key("nio.sessionlessCnxnTimeout", "10000", positive);
-        /// Number of [threads that serve client connections](overload.md#threads). Apache's only poll, and default to √(cores/2).
+        /// Number of [threads that serve client connections](../operator-guide/overload.md#threads). Apache's only poll, and default to √(cores/2).
         client_threads: Option<usize> = optional("nio.numSelectorThreads", "half the CPU cores, at most 32, and at most one per 128 MiB of memory", |v| number(v, 1..=1024));
         /// Maximum number of concurrent TLS handshakes. Further connections are closed. -1 means unlimited.
         handshakes_max: Option<u64> = key("netty.server.outstandingHandshake.limit", "-1", |v| scaled_limit(v, 1)).shared();
@@ -95,14 +95,14 @@ settings! {
         throttle: ThrottleConfig = section();
 
         in "throttling"
-        /// A [rate limit](overload.md#rate-limits) for one user or network.
+        /// A [rate limit](../operator-guide/overload.md#rate-limits) for one user or network.
         rate_limits: BTreeMap<String, RateLimitRule> = named("rateLimit.NAME", RateLimitRule::parse).zkd().shared();
         /// With `report`, requests above a rate limit are logged and counted, but not delayed.
         only_reports_rates: bool = key("rateLimitMode", "delay", |v| choice(v, &[("delay", false), ("report", true)])).zkd().shared();
 
         in "storage"
         /// Number of transactions between snapshots, randomly reduced by up to half. Unless it is set,
-        /// [the size of the tree matters too](disk-space.md#when-snapshots-are-written).
+        /// [the size of the tree matters too](../operator-guide/disk-space.md#when-snapshots-are-written).
         snapshot_txns: Option<u64> = optional("snapCount", "100000, more for a large tree", |v| at_least(v, 2));
         /// Amount of transaction log between snapshots, in KiB. 0 or less disables this trigger. The default grows only if
         /// `snapCount` is not set.
@@ -113,7 +113,7 @@ settings! {
         log_preallocation_bytes: u64 = key("preAllocSize", "65536", kibibytes);
         /// Interval at which old snapshots and logs are purged: a number of hours, or a duration such as `10m`. 0 means never.
         purge_interval: Option<Duration> = key("autopurge.purgeInterval", "0", interval).file_only();
-        /// Number of snapshots that a purge retains, at least 3. Fewer are kept [if the volume would be full](disk-space.md#when-disk-space-gets-short).
+        /// Number of snapshots that a purge retains, at least 3. Fewer are kept [if the volume would be full](../operator-guide/disk-space.md#when-disk-space-gets-short).
         purge_keep: usize = key("autopurge.snapRetainCount", "3", |v| at_least(v, 3)).file_only();
         /// Compression for snapshots: `gz` or `snappy`.
         snapshot_compression: Compression = unset("snapshot.compression.method", "", compression);
@@ -132,7 +132,7 @@ settings! {
         /// If false, a member with an empty data directory does not vote until it has synced with a leader. To bootstrap a new
         /// ensemble, create a file named `initialize` in `dataDir` or `dataLogDir`.
         database_autocreate: bool = key("db.autocreate", "true", flag);
-        /// A member with damaged files or a wrong tree [replaces its database with the leader's](troubleshooting.md#a-members-files-are-damaged).
+        /// A member with damaged files or a wrong tree [replaces its database with the leader's](../operator-guide/troubleshooting.md#a-members-files-are-damaged).
         /// If false, it refuses to start with damaged files, and only reports a wrong tree.
         self_repair: bool = key("selfRepair", "true", flag).zkd();
         /// Interval at which the files that the next start would need are checked for damage: a number of hours, or a duration
@@ -152,9 +152,9 @@ settings! {
         extended_types: bool = key("extendedTypesEnabled", "false", flag).must_match(Value);
         /// Reads TTL znodes written by ZooKeeper 3.5.3. Requires `extendedTypesEnabled`.
         emulate_353: bool = key("emulate353TTLNodes", "false", flag).must_match(Value);
-        /// Sends persistent watches [the changes that they missed](client-behaviour.md#persistent-watches-catch-up) while their client was disconnected.
+        /// Sends persistent watches [the changes that they missed](../application-guide/client-behaviour.md#persistent-watches-catch-up) while their client was disconnected.
         watches_catch_up: bool = key("persistentWatchCatchUp", "true", flag).zkd().shared();
-        /// Rejects writes that exceed a [hard quota](overload.md#quotas).
+        /// Rejects writes that exceed a [hard quota](../operator-guide/overload.md#quotas).
         enforce_quota: bool = key("enforceQuota", "false", flag).protection(Quotas).must_match(Value);
         /// Interval between checks for empty containers and expired TTL znodes, in ms.
         container_check_ms: u64 = key("znode.container.checkIntervalMs", "60000", positive).apache(BareProperty);
@@ -200,7 +200,7 @@ settings! {
         in "admin"
         /// List of the four-letter words that are allowed besides `srvr` and `info`. `*` allows all.
         words: Vec<String> = key("4lw.commands.whitelist", "srvr", admin::four_letter_words).shared();
-        /// `mntr` and `dirs` respond as [ClickHouse expects](clickhouse.md#the-table-systemzookeeper_info).
+        /// `mntr` and `dirs` respond as [ClickHouse expects](../operator-guide/clickhouse.md#the-table-systemzookeeper_info).
         has_keeper_format: bool = key("4lw.keeperFormat", "false", flag).zkd().reloadable();
         /// The admin server.
         admin: AdminConfig = section();
@@ -238,7 +238,7 @@ settings! {
     /// Which shared settings a server applies.
     struct SharingConfig {
         in "sharing"
-        /// Applies the values of [`zkd config set`](shared-settings.md). It cannot be combined with `skipACL=yes`.
+        /// Applies the values of [`zkd config set`](../operator-guide/shared-settings.md). It cannot be combined with `skipACL=yes`.
         is_enabled: bool = key("sharedSettings", "false", flag).zkd().reloadable().must_match(Value);
         /// List of the keys for which this server keeps its own value. A final `*` matches every ending.
         ignored: Vec<String> = unset("sharedSettings.ignore", "", shared::ignored_keys).zkd().reloadable();
@@ -249,13 +249,13 @@ settings! {
         in "membership"
         /// `participant` or `observer`. The role in the `server.N` entry takes precedence.
         peer_role: Option<ServerRole> = optional("peerType", "from `server.N`", quorum::role).file_only();
-        /// File that lets one of two participants [serve alone](membership.md#two-servers-and-an-oracle).
+        /// File that lets one of two participants [serve alone](../operator-guide/membership.md#two-servers-and-an-oracle).
         oracle: Option<PathBuf> = unset("oraclePath", "", |v| unless_empty(v, file)).file_only();
         /// If exactly `no`, the leader accepts no client connections.
         leader_serves: bool = key("leaderServes", "yes", |v| exactly(v, "no"));
-        /// The leader [hands over to a voter with a higher priority](operations.md#keep-the-leader-at-a-preferred-site).
+        /// The leader [hands over to a voter with a higher priority](../operator-guide/operations.md#keep-the-leader-at-a-preferred-site).
         leader_priority: u32 = key("leaderPriority", "0", |v| number(v, 0..=1000)).zkd().reloadable();
-        /// Keeps empty servers from [founding a second ensemble](certificates.md#an-ensemble-is-founded-once). It needs
+        /// Keeps empty servers from [founding a second ensemble](../operator-guide/certificates.md#an-ensemble-is-founded-once). It needs
         /// `reconfigEnabled=true`; set both on all members.
         bootstraps_once: bool = key("bootstrapOnce", "false", flag).zkd();
         /// Read-only mode: a server without a quorum serves reads to clients that opt in.
@@ -271,13 +271,13 @@ settings! {
         /// How far a learner may lag, in ticks, before the leader disconnects it. Also the longest that a server without a leader
         /// keeps client connections open.
         sync_limit: u32 = unset("syncLimit", "required", |v| limit(v).map(Option::unwrap_or_default)).file_only().must_match(Value);
-        /// [How long a zkd leader or its quorum may be silent](operations.md#choose-the-failure-detection-timeout) before an
+        /// [How long a zkd leader or its quorum may be silent](../operator-guide/operations.md#choose-the-failure-detection-timeout) before an
         /// election, in ms. At least 50; `syncLimit` applies if it is shorter.
         peer_timeout_ms: u64 = key("peerTimeoutMs", "1500", |v| number(v, 50..=I32_MAX)).zkd().must_match(Value);
-        /// With three voters, [a write at a follower takes one round trip](replication.md#early-commit) instead of two. A read at
+        /// With three voters, [a write at a follower takes one round trip](../internals/replication.md#early-commit) instead of two. A read at
         /// the leader without `sync` may then miss a write that was just acknowledged. The leader's value applies.
         commits_early: bool = key("earlyCommit", "false", flag).zkd();
-        /// Keeps [clients connected during a change of leader](client-behaviour.md#a-change-of-leader).
+        /// Keeps [clients connected during a change of leader](../application-guide/client-behaviour.md#a-change-of-leader).
         keeps_connections: bool = key("keepClientConnections", "true", flag).zkd();
         /// Timeout for connecting to the leader, and for SASL authentication there, in ticks.
         connect_limit: Option<u32> = unset("connectToLearnerMasterLimit", "`initLimit`", limit).file_only();
@@ -334,11 +334,11 @@ settings! {
     /// The settings that limit memory.
     struct MemoryConfig {
         in "clients"
-        /// [Memory that the server may use](overload.md#memory): a size of at least `32M`.
+        /// [Memory that the server may use](../operator-guide/overload.md#memory): a size of at least `32M`.
         memory_bytes_max: Option<u64> = key("memoryMaxBytes", "auto", memory::memory_limit).zkd();
-        /// [The data limit](overload.md#the-data-limit): a size of at least `64K`, or `off`.
+        /// [The data limit](../operator-guide/overload.md#the-data-limit): a size of at least `64K`, or `off`.
         data: DataLimitSetting = key("dataMaxBytes", "auto", memory::data_limit).zkd().shared();
-        /// Maximum total size of [unread responses and watch events](overload.md#slow-readers).
+        /// Maximum total size of [unread responses and watch events](../operator-guide/overload.md#slow-readers).
         unread_bytes_max: Option<u64> =
             optional("unreadAnswersMaxBytes", "a share of the memory", |v| total_size(v, i64::MAX)).zkd().shared();
         /// Maximum number of operations in a multiRead. 0 leaves only [zkd's own limit](limits.md).
@@ -349,14 +349,14 @@ settings! {
         session_watches_max: Option<usize> = key("maxWatchesPerSession", "0", limit).zkd().shared();
         /// Maximum number of ephemeral znodes of one session. 0 means unlimited. The leader's value applies.
         session_ephemerals_max: Option<usize> = key("maxEphemeralsPerSession", "0", limit).zkd().shared().must_match(Limit);
-        /// [The error at a limit](overload.md#the-error-code): `BadArguments` or `QuotaExceeded`.
+        /// [The error at a limit](../operator-guide/overload.md#the-error-code): `BadArguments` or `QuotaExceeded`.
         error_code: LimitErrorCode = key("limitErrorCode", "BadArguments", memory::error_code).zkd().shared().must_match(Value);
     }
 
     /// Limits on new connections and on requests (features.md, CF-53 to CF-59).
     struct ThrottleConfig {
         in "throttling"
-        /// Maximum number of outstanding requests. At the limit, requests [wait](overload.md#waiting). 0 means unlimited.
+        /// Maximum number of outstanding requests. At the limit, requests [wait](../operator-guide/overload.md#waiting). 0 means unlimited.
         requests_max: i64 = key("request_throttle_max_requests", "0", integer).misspelt("requestThrottleLimit").shared();
         /// `request_throttle_wait_count` grows by one for each such time that a throttled request waits, in ms.
         stall_ms: u64 = key("request_throttle_stall_time", "100", positive).misspelt("requestThrottleStallTime").shared();
@@ -392,20 +392,20 @@ settings! {
         renew_weight: i32 = key("connection_throttle_renew_session_weight", "2", integer).shared();
     }
 
-    /// The settings that keep applications apart (docs/confinement.md).
+    /// The settings that keep applications apart (docs/operator-guide/confinement.md).
     struct ApplicationConfig {
         in "authentication"
         /// `x509` IDs of further superusers. Its one `*` matches letters, digits and `._@-`.
         super_pattern: Option<(String, String)> = optional("X509AuthenticationProvider.superUserPattern", "", client_name::super_pattern)
             .zkd().protection(Operators).must_match(Fingerprint(whole));
-        /// [Confines an application](confinement.md): `path=/a read=/b MODE for SCHEME:ID`. MODE is `enforce` (the default),
+        /// [Confines an application](../operator-guide/confinement.md): `path=/a read=/b MODE for SCHEME:ID`. MODE is `enforce` (the default),
         /// `report` or `removed`. Write a space in a path as `%20`.
         rules: BTreeMap<String, AppRule> = named("appRule.NAME", AppRule::read).zkd().protection(Rules).secret();
         /// `TIME for x509:ID` refuses that client's certificates whose validity begins at or before TIME.
         revoked: BTreeMap<String, RevokedIdentity> = named("revokedClient.NAME", RevokedIdentity::parse).zkd().protection(Revocations);
         /// Only operators can change quotas and the ACLs of `/` and of the system's znodes.
         protects_root: bool = key("protectQuotasAndRoot", "false", flag).zkd().protection(Quotas).must_match(Value);
-        /// [Secrets for the passwords of sessions](confinement.md#protect-an-existing-ensemble), of at least 32 characters,
+        /// [Secrets for the passwords of sessions](../operator-guide/confinement.md#protect-an-existing-ensemble), of at least 32 characters,
         /// separated by commas. `none` stands for Apache's passwords.
         session_secrets: Vec<Option<Secret>> = unset("sessionSecret", "", applications::session_secrets)
             .zkd().protection(SessionSecret).secret().must_match(Fingerprint(comparison::session_secrets));
@@ -414,7 +414,7 @@ settings! {
     /// SASL settings, and the credentials from the JAAS configuration (CF-22, CF-71, CF-73, CF-75, CF-76).
     struct SaslConfig {
         in "sasl"
-        /// [Path or `file:` URL](kerberos.md#how-zkd-reads-keytabs-and-the-jaas-configuration) of the JAAS configuration.
+        /// [Path or `file:` URL](../operator-guide/kerberos.md#how-zkd-reads-keytabs-and-the-jaas-configuration) of the JAAS configuration.
         file: Option<PathBuf> = optional(sasl::JAAS_FILE, "", sasl::java_file).apache(BareProperty).reloadable();
         /// JAAS section used to authenticate clients.
         section: String = key("sasl.serverconfig", "Server", sasl::section_name).reloadable();
@@ -465,7 +465,7 @@ settings! {
         realm: Option<String> = unset("java.security.krb5.realm", "", |v| unless_empty(v, text)).apache(BareProperty);
         /// The KDCs of `java.security.krb5.realm`, separated by colons.
         kdcs: Option<String> = unset("java.security.krb5.kdc", "", |v| unless_empty(v, text)).apache(BareProperty);
-        /// Rules that [map principals to user names](kerberos.md).
+        /// Rules that [map principals to user names](../operator-guide/kerberos.md).
         name_rules: NameRules = key("security.auth_to_local", "DEFAULT", |v| NameRules::parse(v.text));
         /// Removes the host from the name that is matched against ACLs.
         remove_host: bool = key("kerberos.removeHostFromPrincipal", "false", kerberos::exact_flag);
@@ -533,7 +533,7 @@ settings! {
         verify_hosts: bool = key("hostnameVerification", "true", flag);
         /// Verifies that the certificate of a connecting peer matches its address. Requires `ssl.hostnameVerification`.
         verify_client_hosts: Option<bool> = optional("clientHostnameVerification", "false; true between servers", flag);
-        /// Rejects certificates that are on their CA's [certificate revocation list](security.md#reject-revoked-certificates).
+        /// Rejects certificates that are on their CA's [certificate revocation list](../operator-guide/security.md#reject-revoked-certificates).
         crl: bool = key("crl", "false", flag);
         /// Rejects revoked certificates, asking the CA's OCSP responder before using its revocation list.
         ocsp: bool = key("ocsp", "false", flag);
@@ -541,7 +541,7 @@ settings! {
         detection_ms: u64 = key("handshakeDetectionTimeoutMillis", "5000", |v| Ok(limit(v)?.unwrap_or(5000)));
         /// Authentication provider for TLS clients. The only valid value is `x509`.
         provider: () = key("authProvider", "x509", |v| only(v, &["x509"], "x509; zkd cannot run Java classes"));
-        /// Only with `ssl.quorum.`: [whether a server that is not a member can connect](security.md#which-servers-can-connect) with a
+        /// Only with `ssl.quorum.`: [whether a server that is not a member can connect](../operator-guide/security.md#which-servers-can-connect) with a
         /// certificate for its host name.
         reverse_lookups: Option<bool> = optional("allowReverseDnsLookup", "forward lookups only", tls::reverse_lookups);
         /// These configure Java, and have no effect.
@@ -589,10 +589,10 @@ settings! {
         /// Each of `snapshot` and `restore` may succeed once per interval. As in Apache, the value is in ms for `restore` but in
         /// µs for `snapshot`.
         interval_ms: u64 = key("admin.rateLimiterIntervalInMS", "300000", natural);
-        /// Gives callers on other hosts [the rights from the ACL of `/`](security.md#rights-from-the-acl-of-the-root-znode)
+        /// Gives callers on other hosts [the rights from the ACL of `/`](../operator-guide/security.md#rights-from-the-acl-of-the-root-znode)
         /// without credentials that this server knows.
         allow_anonymous: bool = key("admin.backup.allowAnonymous", "false", flag).zkd();
-        /// The [operators](security.md#operator-rights) besides the superuser: `digest:USER:HASH`, `x509:SUBJECT` and
+        /// The [operators](../operator-guide/security.md#operator-rights) besides the superuser: `digest:USER:HASH`, `x509:SUBJECT` and
         /// `ip:NETWORK`, separated by commas.
         operators: Vec<(String, String)> = unset("admin.operators", "", client_name::operators)
             .zkd().protection(Operators).secret().must_match(Fingerprint(comparison::operators));
@@ -600,7 +600,7 @@ settings! {
         operators_by_root_acl: bool = key("admin.operatorsByRootAcl", "false", flag).zkd();
         /// Takes the caller's address from the `X-Forwarded-For` header of a [reverse proxy](admin-api.md#authentication-and-authorization).
         uses_forwarded_for: bool = key("IPAuthenticationProvider.usexforwardedfor", "false", flag);
-        /// Mode of the [web console](console.md) at `/`: `off`, `read` or `write`.
+        /// Mode of the [web console](../operator-guide/console.md) at `/`: `off`, `read` or `write`.
         console: ConsoleAccess = key("admin.console", "read", admin::console).zkd();
     }
 

@@ -1,4 +1,4 @@
-//! How many threads serve clients, and how much memory they take (docs/overload.md).
+//! How many threads serve clients, and how much memory they take (docs/operator-guide/overload.md).
 //!
 //! The allocator keeps partly used pages for each thread and each size of block, so a thread costs far more than its stack.
 

@@ -1,5 +1,5 @@
 //! A hash table for values that contain their own id. It stores one pointer for each value and no separate key, which
-//! saves memory for data that a server keeps of very many clients (docs/design.md, "Speed and memory").
+//! saves memory for data that a server keeps of very many clients (docs/internals/design.md, "Speed and memory").
 
 use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;

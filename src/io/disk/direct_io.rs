@@ -3,7 +3,7 @@
 //!
 //! The log bypasses the cache because it is written once and rarely read again. Snapshots bypass it for the sake of the
 //! log: the cache would send all their data to the disk at once in the end, and a flush of the log would wait for all
-//! of it (docs/design.md, "Speed and memory").
+//! of it (docs/internals/design.md, "Speed and memory").
 
 use std::fs::File;
 use std::io::{self, Write};

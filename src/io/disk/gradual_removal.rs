@@ -17,7 +17,7 @@ use super::volume::Volume;
 use crate::platform;
 use crate::workers::WorkerPool;
 
-/// How much is freed at a time. A flush can have to wait for one step (docs/design.md).
+/// How much is freed at a time. A flush can have to wait for one step (docs/internals/design.md).
 pub(super) const FREEING_STEP_BYTES: u64 = 4 << 20;
 /// The pause after each step.
 pub(super) const FREEING_PAUSE: Duration = Duration::from_millis(20);

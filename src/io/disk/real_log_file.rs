@@ -2,7 +2,7 @@
 //!
 //! A log is written once, from its beginning to its end, is flushed after each batch, and is rarely read. So its writes
 //! bypass the page cache if the file system supports that (`O_DIRECT`): the bytes are not copied there, and a flush
-//! need not search for them (docs/design.md). Such writes have whole blocks. The last block is rarely full, so its
+//! need not search for them (docs/internals/design.md). Such writes have whole blocks. The last block is rarely full, so its
 //! bytes are kept and written again with those of the next batch. The rest of a block is filled with zeros, which the
 //! file has there anyway.
 

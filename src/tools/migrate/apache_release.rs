@@ -226,7 +226,7 @@ pub(super) fn newcomer_warning(config: &Config) -> Option<String> {
 }
 
 const UNKNOWN_RELEASE: &str = "Apache's release is unknown; zkd cannot replace 3.4, and has other defaults than 3.10, which \
-    docs/compatibility.md lists";
+    docs/reference/compatibility.md lists";
 
 fn defaults_of_3_10(config: &Config) -> Vec<String> {
     let mut differences = Vec::new();

@@ -132,8 +132,10 @@ impl Takeover<'_> {
             _ if !report.ready => report.next = self.steps_to_get_ready(overrides),
             Subject::Apache => self.add_steps_to_migrate(config, report),
             Subject::RunningZkd => {
-                report.next =
-                    vec!["# zkd already runs on these data; to change its release, see docs/upgrading.md".to_owned()];
+                report.next = vec![
+                    "# zkd already runs on these data; to change its release, see docs/operator-guide/upgrading.md"
+                        .to_owned(),
+                ];
                 if let Some(switch) = self.switch() {
                     report.back = self.steps_to_roll_back(switch);
                 }

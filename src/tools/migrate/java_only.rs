@@ -22,7 +22,7 @@ const SECURITY_OPTIONS: [&str; 7] = [
     "-Djdk.net.hosts.file",
     "-DsocksProxyHost",
 ];
-const METRICS: &str = "use zkd's own metrics instead (docs/migration.md lists them by their JMX names)";
+const METRICS: &str = "use zkd's own metrics instead (docs/operator-guide/migration.md lists them by their JMX names)";
 const LOGS: &str = "zkd writes its log and its audit log to standard error; adapt whatever collects the files";
 
 /// Looks at the server's options and variables, and at the files beside `config`.
@@ -62,7 +62,7 @@ fn warning(word: &str) -> Option<String> {
         Some(format!("{word} will have no effect, because zkd has no JMX; {METRICS}"))
     } else if is_one_of(&SECURITY_OPTIONS) {
         Some(format!(
-            "{option} configures Java, and will have no effect; if you rely on it, see the ssl.* keys in docs/configuration.md"
+            "{option} configures Java, and will have no effect; if you rely on it, see the ssl.* keys in docs/reference/configuration.md"
         ))
     } else {
         None

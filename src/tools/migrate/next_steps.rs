@@ -1,4 +1,4 @@
-//! The commands that come after a check, for this host. docs/migration.md explains them.
+//! The commands that come after a check, for this host. docs/operator-guide/migration.md explains them.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -70,7 +70,7 @@ impl Takeover<'_> {
     /// Adds the commands for both directions, or points to the manual.
     pub(super) fn add_steps_to_migrate(&self, config: &Config, report: &mut MigrationReport) {
         let Some(switch) = self.switch() else {
-            report.next = vec!["# Follow \"Migrate by hand\" in docs/migration.md.".to_owned()];
+            report.next = vec!["# Follow \"Migrate by hand\" in docs/operator-guide/migration.md.".to_owned()];
             report.back = vec![
                 "# Stop zkd, and wait until its process has exited.".to_owned(),
                 "# Start Apache as you did before, with the same options.".to_owned(),

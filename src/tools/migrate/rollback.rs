@@ -51,7 +51,7 @@ pub(super) fn advice(
         });
     }
     if config.with_shared(shared).0.applications.session_secrets.iter().any(Option::is_some) {
-        advice.push("sessions expire when they move to Apache, unless you first change sessionSecret to none; see docs/confinement.md".to_owned());
+        advice.push("sessions expire when they move to Apache, unless you first change sessionSecret to none; see docs/operator-guide/confinement.md".to_owned());
     }
     let list = |keys: BTreeSet<&str>| Some(Vec::from_iter(keys).join(", ")).filter(|list| !list.is_empty());
     advice.extend(

@@ -13,7 +13,7 @@ same. Then:
              or upgrade changes an existing configuration or data; zkd-backup.service backs the server up
     layout   the tarball works in place of Apache's, with the steps that installers take
 
-The RPM is installed by Debian's rpm, and the tarball by the commands in docs/installation.md. A binary for arm64 runs
+The RPM is installed by Debian's rpm, and the tarball by the commands in docs/operator-guide/installation.md. A binary for arm64 runs
 under QEMU. deployment/image.py and deployment/wheel.py test the other packages. Needs root. Takes about two minutes.
 """
 import filecmp
@@ -317,9 +317,9 @@ def check_rpm(zkd: str, release: Release) -> str:
 
 def documented_commands(page: str, heading: str, tarball: str) -> str:
     """The first commands below this heading of the manual, for root and for this tarball, which must be of their version."""
-    commands = (ROOT / "docs" / page).read_text().split("# %s\n" % heading)[1].split("```")[1].removeprefix("sh\n")
+    commands = (ROOT / "docs/operator-guide" / page).read_text().split("# %s\n" % heading)[1].split("```")[1].removeprefix("sh\n")
     documented = os.path.basename(tarball).replace("aarch64", "x86_64")
-    assert documented in commands, "expected %s in docs/%s:\n%s" % (documented, page, commands)
+    assert documented in commands, "expected %s in %s:\n%s" % (documented, page, commands)
     return "set -e\n" + commands.replace("sudo ", "").replace(documented, tarball)
 
 

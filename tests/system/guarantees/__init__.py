@@ -1,1 +1,1 @@
-"""Checks of docs/guarantees.md on real servers."""
+"""Checks of docs/application-guide/guarantees.md on real servers."""

@@ -1,4 +1,4 @@
-"""Do real servers keep the promises of docs/guarantees.md under kills, pauses, partitions, slow disks and power cuts?
+"""Do real servers keep the promises of docs/application-guide/guarantees.md under kills, pauses, partitions, slow disks and power cuts?
 
     scripts/check-guarantees                                     ten minutes on three zkd voters and an observer
     scripts/check-guarantees --ensemble zkd,apache39,zkd         the promises that Apache makes too

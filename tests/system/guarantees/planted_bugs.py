@@ -94,8 +94,8 @@ def build(files: dict[str, str]) -> Path:
 def check_lists(bugs: list[Bug]) -> None:
     """The page, the checker and the bugs must have the same promises, and the checker must not pass an empty history."""
     checked = set(checker.promises())
-    documented = set(re.findall(r"(?m)^\| `([a-z-]+)` \|", (ROOT / "docs" / "guarantees.md").read_text()))
-    for place, names in ("docs/guarantees.md", documented), ("planted_bugs.toml", {bug["breaks"] for bug in bugs}):
+    documented = set(re.findall(r"(?m)^\| `([a-z-]+)` \|", (ROOT / "docs/application-guide/guarantees.md").read_text()))
+    for place, names in ("docs/application-guide/guarantees.md", documented), ("planted_bugs.toml", {bug["breaks"] for bug in bugs}):
         if names != checked:
             sys.exit(f"only one of {place} and the checker has the promises {', '.join(sorted(names ^ checked))}")
     done = subprocess.run([sys.executable, HERE / "check.py", "--history", os.devnull], capture_output=True, text=True, check=False)

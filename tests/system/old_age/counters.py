@@ -1,4 +1,4 @@
-"""Counters that start near their ends, and a model of how they run over (docs/protocol/semantics.md 1.3 to 1.5).
+"""Counters that start near their ends, and a model of how they run over (docs/internals/protocol/semantics.md 1.3 to 1.5).
 
 Every write names the version that the model expects, so the model also notices a write that an election has lost.
 """
@@ -43,7 +43,7 @@ def wrap(number: int) -> int:
 
 
 def next_version(version: int) -> int:
-    """Skips -1, which means "any version", as Apache does after 3.9 (docs/compatibility.md)."""
+    """Skips -1, which means "any version", as Apache does after 3.9 (docs/reference/compatibility.md)."""
     return 0 if version == -2 else wrap(version + 1)
 
 

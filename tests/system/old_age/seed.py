@@ -1,4 +1,4 @@
-"""Writes a data directory that looks years old (docs/protocol/storage.md 3, docs/files.md)."""
+"""Writes a data directory that looks years old (docs/internals/protocol/storage.md 3, docs/reference/files.md)."""
 
 import struct
 import zlib

@@ -95,7 +95,7 @@ class Tenants:
             client.create(f"{root}/abandoned-", flags=EPHEMERAL_SEQUENTIAL)
 
     def run_applications(self) -> None:
-        """Applications are rules in the shared settings (docs/confinement.md)."""
+        """Applications are rules in the shared settings (docs/operator-guide/confinement.md)."""
         servers, steady = self.servers, self.servers.steady
         superuser = servers.superuser(steady)
         for _ in range(APPLICATIONS):

@@ -100,7 +100,7 @@ with persistence.enabled=false and {{ if $waits }}a single voter{{ else }}no rea
 {{- end -}}
 
 {{/*
-Until a leader has the new members, servers need a majority of the old voters too (docs/membership.md). Kubernetes stops removed
+Until a leader has the new members, servers need a majority of the old voters too (docs/operator-guide/membership.md). Kubernetes stops removed
 pods first, and starts added ones at once, with empty volumes.
 */}}
 {{- define "zkd.refuseOtherMembers" -}}

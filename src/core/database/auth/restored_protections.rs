@@ -1,4 +1,4 @@
-//! Decides which protections apply after a restore or a recovery (docs/backup.md, "What a restore keeps").
+//! Decides which protections apply after a restore or a recovery (docs/operator-guide/backup.md, "What a restore keeps").
 
 use super::{KeptProtections, ProtectionHistory, SavedSettings};
 use crate::database::tree::{SettingsZnode, Tree};

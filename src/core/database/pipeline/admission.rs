@@ -1,4 +1,4 @@
-//! What the requests of all connections wait for, so that none takes the memory or the time of the others (docs/overload.md).
+//! What the requests of all connections wait for, so that none takes the memory or the time of the others (docs/operator-guide/overload.md).
 
 mod pool;
 mod rate_limits;

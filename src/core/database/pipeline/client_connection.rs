@@ -59,7 +59,7 @@ pub enum ConnectionPhase {
     Connecting,
     /// The client has a session and sends requests.
     Open,
-    /// The server has no leader. Requests are read and wait, and new output is withheld (rule C1 of docs/replication.md).
+    /// The server has no leader. Requests are read and wait, and new output is withheld (rule C1 of docs/internals/replication.md).
     Held {
         /// Whether the connection closes once the withheld output is sent.
         closes: bool,

@@ -52,7 +52,7 @@ pub enum Origin {
     },
     /// A client that has reconnected while its session had writes in flight. Its reads wait for them.
     Reconnected(Arc<ClientConnection>),
-    /// The claim of a client that has reconnected (rule C2 of docs/replication.md). It has no response, and on a standalone server
+    /// The claim of a client that has reconnected (rule C2 of docs/internals/replication.md). It has no response, and on a standalone server
     /// no txn.
     Claim(Arc<ClientConnection>),
 }
@@ -128,7 +128,7 @@ pub enum InFlightItem {
     Sync(SyncRequest, SyncBarrier),
 }
 
-/// What a sync waits for on the server that orders writes (rule C6 of docs/replication.md).
+/// What a sync waits for on the server that orders writes (rule C6 of docs/internals/replication.md).
 #[derive(Clone, Copy, Debug)]
 pub struct SyncBarrier {
     /// The last proposal when the sync arrived.
@@ -210,7 +210,7 @@ pub struct InFlight {
     claims: Option<ClaimRun>,
 }
 
-/// Consecutive txns that are all claims of rule C2 in docs/replication.md.
+/// Consecutive txns that are all claims of rule C2 in docs/internals/replication.md.
 #[derive(Clone, Copy, Debug)]
 struct ClaimRun {
     /// The txn before the first claim.

@@ -25,7 +25,7 @@ use crate::wire::txn::TxnHeader;
 pub struct ForwardedRequests {
     queue: VecDeque<ForwardedRequest>,
     /// The requests that were in flight when the last role ended. The next leader's history may have txns for the first of them
-    /// (rule C3 of docs/replication.md).
+    /// (rule C3 of docs/internals/replication.md).
     interrupted: VecDeque<ForwardedRequest>,
     /// The global sessions that have written elsewhere since they last connected to this server or made a claim here.
     moved: HashSet<SessionId, FixedState>,

@@ -1,4 +1,4 @@
-//! When a session was last active, and until when no leader can have expired it: its lease (rule C4 of docs/replication.md).
+//! When a session was last active, and until when no leader can have expired it: its lease (rule C4 of docs/internals/replication.md).
 //!
 //! A member of an ensemble learns from time to time that its clients' activity before some moment has reached a leader which
 //! still had a quorum afterwards. That moment is *confirmed*.

@@ -1,5 +1,5 @@
 //! What can still be read in a damaged database. A member compares it with a leader's history before it gives its files up
-//! (rule R3 of docs/replication.md).
+//! (rule R3 of docs/internals/replication.md).
 
 use std::collections::BTreeSet;
 use std::io;

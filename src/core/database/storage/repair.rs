@@ -1,5 +1,5 @@
 //! The files' side of self-repair: a member whose database is damaged starts without it, and later exchanges it for a leader's
-//! (rules R1 to R6 of docs/replication.md).
+//! (rules R1 to R6 of docs/internals/replication.md).
 //!
 //! While [`REPAIR_MARKER`] exists, the other files may be in any state, and no server takes them for a database.
 

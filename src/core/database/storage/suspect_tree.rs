@@ -1,4 +1,4 @@
-//! Remembers that a start has loaded a tree that contradicts the digests in its files (rule R8 of docs/replication.md).
+//! Remembers that a start has loaded a tree that contradicts the digests in its files (rule R8 of docs/internals/replication.md).
 //!
 //! The next snapshot, and the txns that this server computes, agree with whatever tree it has. So no later start could tell.
 

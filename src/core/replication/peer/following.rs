@@ -89,7 +89,7 @@ struct SyncHeartbeats {
 /// How a learner asks to be synchronised, in place of the leader's own choice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum RequestedSync {
-    /// A DIFF that repeats this server's last txn, which shows that both have one history (rule D3 of docs/replication.md).
+    /// A DIFF that repeats this server's last txn, which shows that both have one history (rule D3 of docs/internals/replication.md).
     Overlap {
         last: TxnHeader,
         /// The zxid before `last`, after which the DIFF begins.
@@ -298,7 +298,7 @@ impl Learner {
     }
 
     /// Ends the role if the leader has not admitted this server yet, and no longer means to lead (rule E7 of
-    /// docs/replication.md).
+    /// docs/internals/replication.md).
     pub(super) fn check_support(&self, election: &Election) -> Outcome {
         let is_waiting = matches!(self.phase, LearnerPhase::Connecting | LearnerPhase::AwaitingEpoch);
         // A server that still means to lead has the same vote as this one: its own ID.
@@ -308,7 +308,7 @@ impl Learner {
         Ok(())
     }
 
-    /// The leader's history has diverged from this server's (rule D4 of docs/replication.md).
+    /// The leader's history has diverged from this server's (rule D4 of docs/internals/replication.md).
     fn diverged(&mut self, peer: &mut PeerState, leader: LeaderKind) -> Outcome {
         if peer.give_up_untouched_history() {
             return Err(Leave::because(
@@ -398,7 +398,7 @@ impl Learner {
     }
 
     /// UNLEASED: the members that may be serving without leases, as Apache servers do, each with the milliseconds for which it may go
-    /// on. If this server becomes the leader, it expires no session of theirs before then (rule C7 of docs/replication.md).
+    /// on. If this server becomes the leader, it expires no session of theirs before then (rule C7 of docs/internals/replication.md).
     fn take_unleased(&self, peer: &mut PeerState, now: Now, times: Vec<(Sid, u64)>) {
         if !self.features.tracks_unleased() {
             return;

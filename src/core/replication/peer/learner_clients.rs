@@ -421,7 +421,7 @@ fn last_proposal(peer: &PeerState) -> Zxid {
     peer.log.last.max(Zxid::new(peer.role_status.epoch, 0))
 }
 
-/// Has the leader log that the client has reconnected. Its requests wait for that (rule C2 of docs/replication.md).
+/// Has the leader log that the client has reconnected. Its requests wait for that (rule C2 of docs/internals/replication.md).
 fn claim_and_wait(peer: &mut PeerState, session: SessionId, connection: &Arc<ClientConnection>) {
     if connection.take_claim() {
         let cxid = peer.claim_cxid();

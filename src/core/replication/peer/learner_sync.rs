@@ -40,7 +40,7 @@ fn is_throttled(learners: &LearnerHandlers, peer: &PeerState, plan: SyncPlan) ->
     }
 }
 
-/// Whether this learner is an Apache server that has more txns than this server. It cannot forget them (docs/design.md,
+/// Whether this learner is an Apache server that has more txns than this server. It cannot forget them (docs/internals/design.md,
 /// "Replication").
 fn has_more(learner: &LearnerHandler, zxid: Zxid, last: Zxid) -> bool {
     !learner.features.is_zkd() && zxid > last

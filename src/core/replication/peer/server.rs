@@ -194,7 +194,7 @@ impl QuorumPeer {
 
     /// The last txn in the log that is known to be committed. The server needs it at its next start, so it must hold for good.
     /// An observer that keeps no log names none: its disk may still have a log that ends with txns which were never committed. Nor
-    /// does a member whose history another may replace (rule D4 of docs/replication.md).
+    /// does a member whose history another may replace (rule D4 of docs/internals/replication.md).
     #[must_use]
     pub fn known_committed(&self) -> Zxid {
         let is_replaceable = self.election.is_some() && self.state.database.read().tree().is_untouched();

@@ -1,4 +1,4 @@
-//! Which server a leader hands over to, and when it does so by itself (rules H1 to H5 of docs/replication.md).
+//! Which server a leader hands over to, and when it does so by itself (rules H1 to H5 of docs/internals/replication.md).
 
 use std::cmp::Reverse;
 

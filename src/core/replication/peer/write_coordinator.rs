@@ -217,7 +217,7 @@ impl WriteCoordinator {
         }
     }
 
-    /// Logs that a session's client has reconnected (rule C2 of docs/replication.md).
+    /// Logs that a session's client has reconnected (rule C2 of docs/internals/replication.md).
     fn claim(&mut self, peer: &mut PeerState, now: Now, tree: &Tree, session: SessionId, origin: Origin) -> Outcome {
         let prepared = self.prepare.refuse(now, tree, session, peer.claim_cxid(), ErrorCode::BAD_ARGUMENTS);
         propose(peer, prepared, origin)

@@ -1,4 +1,4 @@
-//! The packet DIGEST, with which zkd servers compare their trees (rule R5 of docs/replication.md).
+//! The packet DIGEST, with which zkd servers compare their trees (rule R5 of docs/internals/replication.md).
 
 use crate::wire::ids::Zxid;
 

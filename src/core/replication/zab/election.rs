@@ -1,4 +1,4 @@
-//! Fast leader election (election.md 4, 5), by the rules E1 to E9 of docs/replication.md.
+//! Fast leader election (election.md 4, 5), by the rules E1 to E9 of docs/internals/replication.md.
 //!
 //! An election only proposes a leader. Safety rests on discovery, so a wrong result costs time and nothing else. A server is
 //! in a [`LeaderSearch`] while it is LOOKING. Afterwards it has a [`Decision`], and keeps track of who else supports that leader,

@@ -2,7 +2,7 @@
 //!
 //! Without `reconfigEnabled` an operator changes the static configuration on one server at a time. With only its new
 //! configuration, a server could be elected while the others, by the old one, still follow another leader. So it also requires
-//! a quorum of the configurations in this file (docs/replication.md).
+//! a quorum of the configurations in this file (docs/internals/replication.md).
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};

@@ -1,4 +1,4 @@
-//! The members of an ensemble as one server knows them, and the one rule for quorums (docs/replication.md): a quorum is a
+//! The members of an ensemble as one server knows them, and the one rule for quorums (docs/internals/replication.md): a quorum is a
 //! quorum of every configuration that applies at the server.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! Fast leader election and Zab: the messages between servers, and the rules by which they agree (election.md, zab.md).
 //!
-//! Each type here implements one rule. [`crate::replication::peer`] combines them into a server. docs/replication.md has the
+//! Each type here implements one rule. [`crate::replication::peer`] combines them into a server. docs/internals/replication.md has the
 //! rules, and the argument that they are safe and live.
 
 #![warn(

@@ -1,4 +1,4 @@
-//! What a server knows of its own history, and so what it may claim in elections and in discovery (docs/replication.md).
+//! What a server knows of its own history, and so what it may claim in elections and in discovery (docs/internals/replication.md).
 
 use crate::wire::ids::{Epoch, Zxid};
 

@@ -1,4 +1,4 @@
-//! What another server has proved about itself, and what that allows (docs/security.md, "Which servers can connect").
+//! What another server has proved about itself, and what that allows (docs/operator-guide/security.md, "Which servers can connect").
 
 use std::net::IpAddr;
 use std::sync::Arc;

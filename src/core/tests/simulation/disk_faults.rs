@@ -1,4 +1,4 @@
-//! Faults that make a server forget what it has flushed, within the assumptions of docs/replication.md. Beyond them writes can be
+//! Faults that make a server forget what it has flushed, within the assumptions of docs/internals/replication.md. Beyond them writes can be
 //! lost; the exhaustive search checks what zkd does then.
 
 use std::rc::Rc;

@@ -299,7 +299,7 @@ impl World {
         }
     }
 
-    /// The operator waits until the members serve, as docs/membership.md says. One that has never served would not know the old
+    /// The operator waits until the members serve, as docs/operator-guide/membership.md says. One that has never served would not know the old
     /// voters, and new ones that wait for data would be missing from the new quorum.
     fn is_ready_for_new_lines(&self, node: usize) -> bool {
         if self.plan.begins_standalone {

@@ -22,7 +22,7 @@ pub(crate) struct Installation {
     /// The next process runs Apache.
     wants_apache: bool,
     /// Apache has not started since its machine lost power. No record tells zkd how much of that log was flushed, so it may take a
-    /// hole for damage (docs/files.md).
+    /// hole for damage (docs/reference/files.md).
     pub(crate) has_lost_power: bool,
     /// Set from a start of Apache until the next start of zkd: zkd's own files as zkd has left them. Apache neither reads nor
     /// updates them, but the simulated storage would.

@@ -1,4 +1,4 @@
-//! The oracle of two voters. It changes its mind at random, within the rules of docs/membership.md.
+//! The oracle of two voters. It changes its mind at random, within the rules of docs/operator-guide/membership.md.
 
 use zkd_core::replication::peer::{Input, Mode, OracleAnswer, RoleStatus};
 use zkd_core::time::{Instant, Millis};

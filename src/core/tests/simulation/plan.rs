@@ -351,7 +351,7 @@ impl Plan {
     }
 
     /// Whether the servers that the new lines add start with `db.autocreate=false`. They have to if they are a quorum by
-    /// themselves (docs/membership.md), except beside a standalone server.
+    /// themselves (docs/operator-guide/membership.md), except beside a standalone server.
     pub(crate) fn spares_wait_for_data(&self) -> bool {
         let is_spare = |sid| node(sid) >= self.voters + self.observers;
         !self.begins_standalone && self.new_lines.as_ref().is_some_and(|lines| lines.is_quorum(is_spare))

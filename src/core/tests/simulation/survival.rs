@@ -1,5 +1,5 @@
 //! The phase after the faults: an arbitrary quorum works, and the other servers stay down or cut off. The quorum must find a leader
-//! within a bound, under the conditions of docs/replication.md.
+//! within a bound, under the conditions of docs/internals/replication.md.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The three invariants of waiting (docs/overload.md), checked at every simulated client port.
+//! The three invariants of waiting (docs/operator-guide/overload.md), checked at every simulated client port.
 
 use zkd_core::database::pipeline::{ConnectionState, IntakeOutcome, WaitReason};
 use zkd_core::time::{Instant, Millis};

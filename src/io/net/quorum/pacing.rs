@@ -1,4 +1,4 @@
-//! Slows writes down for a follower that could otherwise never join (docs/limits.md).
+//! Slows writes down for a follower that could otherwise never join (docs/reference/limits.md).
 //!
 //! Txns are queued behind a snapshot. If they fill the queue before the snapshot is through, every attempt fails in the same way.
 //! So after such a failure the leader delays the ACKs of its followers, as slow disks would, while the queue is ahead of the

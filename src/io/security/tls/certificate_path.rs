@@ -1,6 +1,6 @@
 //! Certificate path validation (RFC 5280, section 6.1), for every certificate that the other side of a connection presents.
 //!
-//! The rules are Java's, except where docs/compatibility.md says otherwise. The webpki library cannot apply them: it refuses
+//! The rules are Java's, except where docs/reference/compatibility.md says otherwise. The webpki library cannot apply them: it refuses
 //! certificates of X.509 version 1, critical extensions about policies, and most kinds of name constraints.
 //!
 //! The search first follows names and signatures to a trusted certificate, and only then checks what the CAs on that path allow.

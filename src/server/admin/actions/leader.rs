@@ -1,5 +1,5 @@
 //! `leader_move`: asks the leader to hand over, and waits until the next one serves. The leader itself checks whether that is safe
-//! (rules H3 and H5 of docs/replication.md).
+//! (rules H3 and H5 of docs/internals/replication.md).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

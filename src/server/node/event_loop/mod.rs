@@ -359,7 +359,7 @@ impl EventLoop {
 }
 
 /// Returns what the ticker's thread calls while the event loop is late. It keeps the other members from giving up a server that is
-/// busy with one long txn, but not one that hangs (rule F5 of docs/replication.md).
+/// busy with one long txn, but not one that hangs (rule F5 of docs/internals/replication.md).
 fn heartbeats_while_busy(executor: &OutputExecutor) -> impl FnMut() + Send + 'static {
     let signs_of_life = executor.ensemble.as_ref().map(|ensemble| ensemble.quorum.signs_of_life());
     let metrics = Arc::clone(&executor.metrics);

@@ -75,7 +75,7 @@ func addWatches(watches map[string]int, line int, paths ...string) {
 	}
 }
 
-// restoration is what a setWatches must do (docs/protocol/semantics.md, 6.2).
+// restoration is what a setWatches must do (docs/internals/protocol/semantics.md, 6.2).
 type restoration struct {
 	watches *watchTable
 	// The events of the one-time watches that fire at once.
@@ -277,7 +277,7 @@ func checkCatchUpInModel(h *History, v *Verdict) {
 		}
 		connect, request := records[0], records[at]
 		for _, c := range lastChanges(changes.between(request.Watches.Since, request.Zxid), lastingWatches(request)) {
-			// The limits in docs/client-behaviour.md.
+			// The limits in docs/application-guide/client-behaviour.md.
 			isOld := c.txn.time < h.wallMs(request.Return)-connect.TimeoutMs
 			isInSnapshot := h.log.hasSnapshot(request.Server, c.txn.zxid, request.Zxid)
 			if isOld || c.event == eventDeleted && (isInSnapshot || slices.Contains(request.Watches.Missing, c.path)) {

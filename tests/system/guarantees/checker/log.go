@@ -1,4 +1,4 @@
-// Reads the committed txns from the servers' logs (docs/protocol/storage.md, section 2).
+// Reads the committed txns from the servers' logs (docs/internals/protocol/storage.md, section 2).
 
 package main
 

@@ -1,4 +1,4 @@
-// Records what clients of a ZooKeeper ensemble see, and checks that history against docs/guarantees.md.
+// Records what clients of a ZooKeeper ensemble see, and checks that history against docs/application-guide/guarantees.md.
 //
 //	checker record [OPTION...] HISTORY HOST:PORT...
 //	checker check HISTORY

@@ -1,4 +1,4 @@
-// A model of the tree, written from docs/protocol/semantics.md. It shares no code with the server.
+// A model of the tree, written from docs/internals/protocol/semantics.md. It shares no code with the server.
 
 package main
 

@@ -1,4 +1,4 @@
-// The promises of docs/guarantees.md, each with its check.
+// The promises of docs/application-guide/guarantees.md, each with its check.
 
 package main
 

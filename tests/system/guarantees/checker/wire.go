@@ -1,4 +1,4 @@
-// The client protocol (docs/protocol/client-protocol.md), as far as the clients need it. Client libraries hide what the checks
+// The client protocol (docs/internals/protocol/client-protocol.md), as far as the clients need it. Client libraries hide what the checks
 // rest on: the zxid of each response, the order of responses and events, and which connection carried a request.
 
 package main

@@ -8,8 +8,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[4]
 DOCS = ROOT / "docs"
-# The pages in all other parts of SUMMARY.md describe tasks.
-PARTS_WITHOUT_TASKS = ("Reference", "Design")
+# The pages that describe tasks, by their names.
+GUIDES = {page.name: page for page in sorted(DOCS.glob("*-guide/*.md"))}
 SHELL = ("sh", "bash", "shell", "console")
 HEADING_OR_BLOCK = re.compile(r"^#+ (?P<heading>[^\n]+)$|^(?P<indent> *)```(?P<language>\w*)\n(?P<text>.*?)^(?P=indent)```$", re.M | re.S)
 # What differs from run to run: IDs and numbers with their units, and which server leads.
@@ -54,7 +54,7 @@ def shape(line: str) -> str:
 
 
 def blocks(page: str) -> Iterator[Block]:
-    text, heading, last_end = (DOCS / page).read_text(), "", 0
+    text, heading, last_end = GUIDES[page].read_text(), "", 0
     for match in HEADING_OR_BLOCK.finditer(text):
         if match["heading"]:
             heading = match["heading"]
@@ -83,11 +83,10 @@ def page_examples(page: str) -> Iterator[Example]:
             commands, output = "".join(re.findall(r"^\$ (.*\n)", block.text, re.M)), re.sub(r"(?m)^\$ .*\n", "", block.text)
         counts[block.heading] += 1
         number = " (%d)" % counts[block.heading] if counts[block.heading] > 1 else ""
-        yield Example("%s: %s%s" % (page, block.heading, number), "docs/%s:%d" % (page, block.line), commands, output)
+        place = "%s:%d" % (GUIDES[page].relative_to(ROOT), block.line)
+        yield Example("%s: %s%s" % (page, block.heading, number), place, commands, output)
 
 
 def task_examples() -> dict[str, Example]:
-    """The examples of the tutorial and of all task pages in docs/, by name."""
-    parts = [part for part in (DOCS / "SUMMARY.md").read_text().split("\n# ") if not part.startswith(PARTS_WITHOUT_TASKS)]
-    pages = re.findall(r"\]\(([\w-]+\.md)\)", "".join(parts))
-    return {example.name: example for page in pages for example in page_examples(page)}
+    """The examples of all guides, by name."""
+    return {example.name: example for page in GUIDES for example in page_examples(page)}

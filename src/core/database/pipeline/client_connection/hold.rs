@@ -1,5 +1,5 @@
 //! A connection while its server has no leader: requests are read and wait, and nothing new is sent (rule C1 of
-//! docs/replication.md). Txns that the server applies meanwhile may still be lost, so their responses and events are withheld too.
+//! docs/internals/replication.md). Txns that the server applies meanwhile may still be lost, so their responses and events are withheld too.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,7 +10,7 @@ use crate::database::pipeline::Database;
 use crate::database::session::Heartbeat;
 use crate::time::Instant;
 
-/// How far a connection is with its claim (rule C2 of docs/replication.md).
+/// How far a connection is with its claim (rule C2 of docs/internals/replication.md).
 #[repr(u8)]
 pub(super) enum ClaimState {
     /// It needs none, or its requests need not wait for the one that it has made.
@@ -60,7 +60,7 @@ impl ClientConnection {
         self.accepts_read_only.store(accepts, Relaxed);
     }
 
-    /// The client has reconnected, so a claim is due (rule C2 of docs/replication.md).
+    /// The client has reconnected, so a claim is due (rule C2 of docs/internals/replication.md).
     pub fn require_claim(&self) {
         self.claim.store(ClaimState::Due as u8, Relaxed);
     }

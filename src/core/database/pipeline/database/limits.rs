@@ -1,4 +1,4 @@
-//! Keeps watches, unread responses and the old versions of znodes within the memory that the tree leaves (docs/overload.md).
+//! Keeps watches, unread responses and the old versions of znodes within the memory that the tree leaves (docs/operator-guide/overload.md).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,4 +1,4 @@
-//! When a session ages although its client has sent requests that are not handled yet (docs/overload.md).
+//! When a session ages although its client has sent requests that are not handled yet (docs/operator-guide/overload.md).
 //!
 //! Bytes from the client always renew its session. Without them, **a session ages only while the server waits for its client**. What
 //! the connection waits for at the end of a pass decides that, and no earlier wait does.

@@ -1,4 +1,4 @@
-//! The stages that a request passes before it is handled (docs/overload.md). Each stage is one thing that it can wait for, and
+//! The stages that a request passes before it is handled (docs/operator-guide/overload.md). Each stage is one thing that it can wait for, and
 //! one function. A request skips the stages that do not apply to it, and most requests skip all (`IntakePass::next_request`).
 //!
 //! ```text
@@ -27,7 +27,7 @@ use crate::wire::proto::{OpCode, OpKind, RequestHeader};
 /// What a request waits for.
 #[derive(Debug)]
 pub(super) enum RequestStage {
-    /// The commit of the connection's claim (rule C2 of docs/replication.md).
+    /// The commit of the connection's claim (rule C2 of docs/internals/replication.md).
     AwaitingClaim,
     /// The end of the delay that `rateLimit` has given it.
     RateLimited { until: Instant },

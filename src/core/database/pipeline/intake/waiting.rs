@@ -1,4 +1,4 @@
-//! What a connection remembers while it waits (docs/overload.md). `stages` has the things that a request waits for, in their order.
+//! What a connection remembers while it waits (docs/operator-guide/overload.md). `stages` has the things that a request waits for, in their order.
 //!
 //! 1. Every wait for a limit has a deadline. Then the request goes ahead; memory is overdrawn only by a little.
 //! 2. The client's pings are answered meanwhile (`backlog`).
@@ -35,7 +35,7 @@ pub enum WaitReason {
     OwnWrites,
     /// Its client does not read the responses.
     OwnOutput,
-    /// Its client has reconnected, and the claim is not committed yet (rule C2 of docs/replication.md).
+    /// Its client has reconnected, and the claim is not committed yet (rule C2 of docs/internals/replication.md).
     Claim,
     /// `rateLimit`.
     Rate,

@@ -1,4 +1,4 @@
-//! The limits on writes: the memory for the tree, quotas, a session's ephemerals, and the size of a txn (docs/overload.md).
+//! The limits on writes: the memory for the tree, quotas, a session's ephemerals, and the size of a txn (docs/operator-guide/overload.md).
 //!
 //! Above `dataMaxBytes` lies the *reserve*, in which small writes are still accepted, so that locks and elections keep working.
 

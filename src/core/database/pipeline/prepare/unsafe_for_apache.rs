@@ -1,4 +1,4 @@
-//! Finds requests that stop or crash an Apache server (docs/compatibility.md). zkd refuses them and never forwards them
+//! Finds requests that stop or crash an Apache server (docs/reference/compatibility.md). zkd refuses them and never forwards them
 //! to its leader, whether that is an Apache server or not.
 
 use crate::database::tree::is_quota_of_root;

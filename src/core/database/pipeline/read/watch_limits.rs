@@ -1,4 +1,4 @@
-//! Sets watches, as far as memory and `maxWatchesPerSession` allow (docs/overload.md).
+//! Sets watches, as far as memory and `maxWatchesPerSession` allow (docs/operator-guide/overload.md).
 
 use tracing::warn;
 

@@ -1,5 +1,5 @@
 //! A learner whose tree does not have the digests in the txns asks its leader to find out who is wrong (rule R5 of
-//! docs/replication.md).
+//! docs/internals/replication.md).
 
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -206,7 +206,7 @@ impl Serving {
     }
 
     /// Sends a sync for the held clients. Its response follows every txn that their earlier requests have caused, and confirms
-    /// their sessions as a heartbeat does (rule C3 of docs/replication.md).
+    /// their sessions as a heartbeat does (rule C3 of docs/internals/replication.md).
     pub(super) fn begin_resumption(&mut self, peer: &mut PeerState, now: Now) {
         self.clients.take_held(peer);
         if !peer.clients.held.is_empty() {

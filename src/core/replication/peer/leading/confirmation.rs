@@ -1,4 +1,4 @@
-//! Confirms with a quorum that this server still leads, without a disk write (rules C4 and C6 of docs/replication.md).
+//! Confirms with a quorum that this server still leads, without a disk write (rules C4 and C6 of docs/internals/replication.md).
 //!
 //! The leader sends PINGs in numbered rounds. A follower that answers one has promised no newer epoch. So once a quorum has
 //! answered, no other leader had committed anything when the round began.

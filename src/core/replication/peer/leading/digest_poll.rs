@@ -1,4 +1,4 @@
-//! Finds out whose tree is wrong when a server's digest differs from those in the txns (rule R5 of docs/replication.md).
+//! Finds out whose tree is wrong when a server's digest differs from those in the txns (rule R5 of docs/internals/replication.md).
 //!
 //! The digests in txns are the leader's, so they cannot tell. The leader asks all learners for theirs at one place in the stream
 //! of commits. A tree is wrong if a quorum of voters has another one in common. Suspect trees (R8) are in no such quorum: servers

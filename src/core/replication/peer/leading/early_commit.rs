@@ -1,5 +1,5 @@
 //! Lets a follower commit without waiting for COMMIT, where it and the leader are a quorum (rules P1 to P4 of
-//! docs/replication.md).
+//! docs/internals/replication.md).
 
 use super::Leader;
 use crate::replication::peer::state::PeerState;

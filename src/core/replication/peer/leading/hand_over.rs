@@ -1,4 +1,4 @@
-//! How a leader hands over to another server (rule H2 of docs/replication.md): because it stops, because an operator asks for it,
+//! How a leader hands over to another server (rule H2 of docs/internals/replication.md): because it stops, because an operator asks for it,
 //! or because that server is preferred.
 //!
 //! ```text

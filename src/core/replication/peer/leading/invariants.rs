@@ -89,7 +89,7 @@ impl Leader {
             assert!(acknowledged <= proposed, "a quorum has acknowledged {acknowledged} of {proposed}");
             assert!(acknowledged <= committed || !self.takes_writes(), "{acknowledged} has a quorum and no commit");
         }
-        // A follower that commits early takes FLUSHED as the leader's ACK (rule P1 of docs/replication.md).
+        // A follower that commits early takes FLUSHED as the leader's ACK (rule P1 of docs/internals/replication.md).
         for (follower, announced) in &self.announced {
             assert!(*announced <= durable, "{follower:?} was told of {announced}, but only {durable} is flushed");
         }

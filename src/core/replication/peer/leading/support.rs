@@ -1,5 +1,5 @@
 //! When a leader steps down without waiting for a timeout: it can no longer reach a quorum, or it yields to a member whose
-//! data it lacks (rules E7 and D4 of docs/replication.md).
+//! data it lacks (rules E7 and D4 of docs/internals/replication.md).
 
 use tracing::error;
 

@@ -1,4 +1,4 @@
-//! Delays the expiry of sessions that may be at a member without leases (rule C7 of docs/replication.md).
+//! Delays the expiry of sessions that may be at a member without leases (rule C7 of docs/internals/replication.md).
 //!
 //! An Apache server answers its clients' pings until it has heard nothing from its leader for `syncLimit`. If a session expired
 //! meanwhile, its client would go on using a lock that another client can take.

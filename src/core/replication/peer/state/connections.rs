@@ -104,7 +104,7 @@ impl PeerState {
     }
 
     /// The cxid for a claim: a write that always fails, and shows in the log that a client has reconnected (rule C2 of
-    /// docs/replication.md).
+    /// docs/internals/replication.md).
     pub(crate) fn claim_cxid(&mut self) -> i32 {
         self.random.i32(CLAIM_CXIDS)
     }

@@ -1,4 +1,4 @@
-//! Detects diverged histories (split brain), by the rules D1 to D4 of docs/replication.md.
+//! Detects diverged histories (split brain), by the rules D1 to D4 of docs/internals/replication.md.
 //!
 //! A leader can lack committed txns only if servers have lost txns that they had acknowledged: after a change of disks, with a
 //! wrong directory, or after a restored backup. The leader's quorum cannot know that, but a member that still has the data can.
@@ -160,7 +160,7 @@ impl PeerState {
     }
 
     /// Before the first txn of a standalone server goes into a member's log, records that this history is no longer the
-    /// ensemble's (rule D2 of docs/replication.md).
+    /// ensemble's (rule D2 of docs/internals/replication.md).
     pub(crate) fn fork_if_written(&mut self) {
         let Some(after) = self.provenance.forks_after else { return };
         if self.log.last <= after {

@@ -1,4 +1,4 @@
-//! What a server makes of configuration files that differ from its database (docs/membership.md). The files decide who is
+//! What a server makes of configuration files that differ from its database (docs/operator-guide/membership.md). The files decide who is
 //! contacted. From the database come only the quorums that have the acknowledged writes.
 
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! How long this server waits for another one, or for its own disk (rules F2 to F4 of docs/replication.md).
+//! How long this server waits for another one, or for its own disk (rules F2 to F4 of docs/internals/replication.md).
 
 use std::collections::BTreeMap;
 

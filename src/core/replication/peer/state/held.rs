@@ -1,4 +1,4 @@
-//! Keeps clients connected while this server has no leader (rules C1 to C3 of docs/replication.md).
+//! Keeps clients connected while this server has no leader (rules C1 to C3 of docs/internals/replication.md).
 //!
 //! ```text
 //! serving ── the role ends ──► held ── a leader's history is committed here ──► resumed

@@ -1,4 +1,4 @@
-//! A member with damaged files or a wrong tree replaces its database by a leader's (rules R1 to R6 and R8 of docs/replication.md).
+//! A member with damaged files or a wrong tree replaces its database by a leader's (rules R1 to R6 and R8 of docs/internals/replication.md).
 //!
 //! It takes part in the protocol as a server that has lost its history. What this adds is the order of the changes to its files,
 //! and the knowledge with which it refuses a leader that lacks committed txns.

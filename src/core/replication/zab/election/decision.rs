@@ -1,4 +1,4 @@
-//! The result of an election, and which servers still support it (rule E7 of docs/replication.md).
+//! The result of an election, and which servers still support it (rule E7 of docs/internals/replication.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 

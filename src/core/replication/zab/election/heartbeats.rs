@@ -1,4 +1,4 @@
-//! Decides when an election connection sends a heartbeat, and when it is dead (rule F1 of docs/replication.md).
+//! Decides when an election connection sends a heartbeat, and when it is dead (rule F1 of docs/internals/replication.md).
 //!
 //! Silence is counted in intervals of this process, so its own pauses do not count.
 

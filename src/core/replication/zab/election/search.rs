@@ -1,4 +1,4 @@
-//! The search for a leader while a server is LOOKING (rules E1 to E6 and E9 of docs/replication.md).
+//! The search for a leader while a server is LOOKING (rules E1 to E6 and E9 of docs/internals/replication.md).
 //!
 //! Notifications are only stored. [`LeaderSearch::step`] derives the vote from the last notification of each server, so the result
 //! does not depend on the way in which they arrived.

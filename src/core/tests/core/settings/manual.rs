@@ -1,4 +1,4 @@
-//! Generates the tables and lists of docs/configuration.md from the table of settings, and tests that the page is current.
+//! Generates the tables and lists of docs/reference/configuration.md from the table of settings, and tests that the page is current.
 //!
 //! Each replaces the paragraph after a comment such as `<!-- settings: basics -->`.
 
@@ -75,13 +75,16 @@ fn with_generated_parts(page: &str) -> String {
 
 #[test]
 fn the_manual_is_current_and_has_every_key() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");
     let page = with_generated_parts(&fs::read_to_string(&file).expect("read"));
     if env::var_os("UPDATE_SETTINGS").is_some_and(|value| value == "1") {
         fs::write(&file, &page).expect("written");
     }
     let is_current = fs::read_to_string(&file).is_ok_and(|text| text == page);
-    assert!(is_current, "docs/configuration.md is stale; run UPDATE_SETTINGS=1 cargo test --test core settings::");
+    assert!(
+        is_current,
+        "docs/reference/configuration.md is stale; run UPDATE_SETTINGS=1 cargo test --test core settings::"
+    );
     for key in Key::all() {
         assert!(page.contains(&format!("<!-- settings: {} -->", key.topic)), "no table has {}", key.name());
     }

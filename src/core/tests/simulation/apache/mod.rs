@@ -1,4 +1,4 @@
-//! A model of a member that runs Apache ZooKeeper 3.9.4 or later, written from docs/protocol/election.md and zab.md.
+//! A model of a member that runs Apache ZooKeeper 3.9.4 or later, written from docs/internals/protocol/election.md and zab.md.
 //!
 //! It shares the tree, the codecs and the file formats with zkd, and none of the rules of `replication::peer`. It has no leases,
 //! so it serves its clients until its role ends. It leaves out reconfiguration, the oracle, local sessions, observer masters and

@@ -1,4 +1,4 @@
-//! The hosts' certificates, which all come from one CA, and the promise of docs/security.md about them.
+//! The hosts' certificates, which all come from one CA, and the promise of docs/operator-guide/security.md about them.
 
 use zkd_core::replication::peer::RoleStatus;
 use zkd_core::replication::zab::{CertifiedHosts, Ensemble, Proof};

@@ -1,4 +1,4 @@
-//! The operator's moves. A careful one keeps to docs/membership.md, and then the ensemble has to serve. A careless one does the
+//! The operator's moves. A careful one keeps to docs/operator-guide/membership.md, and then the ensemble has to serve. A careless one does the
 //! same on some hosts, in any order, or at a bad moment.
 
 use zkd_core::config::ServerRole;

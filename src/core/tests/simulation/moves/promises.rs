@@ -1,4 +1,4 @@
-//! The promises of docs/membership.md, "Edited files and copied data", as invariants. None asks the servers what is right.
+//! The promises of docs/operator-guide/membership.md, "Edited files and copied data", as invariants. None asks the servers what is right.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -168,7 +168,7 @@ impl Site {
 
     pub(super) fn note_heard(&mut self, host: HostId, sender: HostId) {
         let Host { address, knowledge, .. } = self.hosts[sender];
-        // A host with another one's ID and entry passes for that one (assumption A2 of docs/replication.md).
+        // A host with another one's ID and entry passes for that one (assumption A2 of docs/internals/replication.md).
         let members = self.hosts[sender].process.as_ref().and_then(|process| process.membership.as_ref());
         let claimed = members.and_then(|known| known.committed().server(self.hosts[sender].id)).and_then(Address::of);
         let version = members.map_or(0, |known| known.committed().version());

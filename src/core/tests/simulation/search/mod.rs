@@ -3,7 +3,7 @@
 //! An ensemble serves and acknowledges two writes. Then each server meets one fate: it keeps running, stays down, or restarts,
 //! with the old or the new static configuration, and with all, some or none of its data. The search tries every combination
 //! ([`setup`]) in a world where each message takes a millisecond ([`world`]), and again with every choice of up to `delays`
-//! messages that are late. Each run is checked against the claims of docs/replication.md ([`claims`]).
+//! messages that are late. Each run is checked against the claims of docs/internals/replication.md ([`claims`]).
 
 mod claims;
 mod setup;

@@ -29,7 +29,7 @@ pub(super) struct TraceFilter {
 /// One event, as the route sends it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
-#[expect(missing_docs, reason = "docs/admin-api.md describes the fields")]
+#[expect(missing_docs, reason = "docs/reference/admin-api.md describes the fields")]
 pub struct TraceLine {
     pub(crate) time_ms: i64,
     pub(crate) member: Option<i64>,
