@@ -65,7 +65,7 @@ pub enum ConnectionError {
     #[error("the server no longer accepts the Kerberos ticket")]
     OutdatedTicket,
     /// The server does not accept the client's login.
-    #[error("the login has failed: {0}")]
+    #[error("authentication has failed: {0}")]
     LoginRefused(String),
     /// The server has closed the connection.
     #[error("the server closed the connection")]

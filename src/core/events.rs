@@ -102,7 +102,7 @@ events! {
         (successor, reason, "this leader begins to hand over to another server");
     HandOverFailed { reason: &'a str }
         => Role("could not hand over, and remains the leader: {reason}"),
-        WARN in "replication::peer::leading::hand_over" (reason, "this leader could not hand over, and serves on");
+        WARN in "replication::peer::leading::hand_over" (reason, "this leader could not hand over, and keeps leading");
     Replaced { successor: Option<i64> }
         => Role("hands the leadership to {} after a change of members", name(successor)),
         WARN in "replication::peer::leading::broadcast"

@@ -103,7 +103,10 @@ pub fn run(args: &ReloadArgs) -> anyhow::Result<ExitCode> {
             "zkd: not every server could be asked; on the host of a running zkd server, you can use systemctl reload zkd or zkd \
              reload --pid"
         }
-        () => "zkd: the reload has not been confirmed by every server; repeat it for those with --member",
+        () => {
+            "zkd: the reload has not been confirmed by every server; repeat it with --member for each server that \
+            has not confirmed it"
+        }
     });
     Ok(ExitCode::FAILURE)
 }

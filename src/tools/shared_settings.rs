@@ -234,7 +234,7 @@ fn get(key: &str, member: Option<i64>, connect: &ConnectArgs) -> anyhow::Result<
         "{key} differs: {}; choose one with --member",
         all.iter().map(describe).collect::<Vec<_>>().join("; ")
     );
-    let (value, servers) = all.pop_first().with_context(|| format!("no member has told its value of {key}"))?;
+    let (value, servers) = all.pop_first().with_context(|| format!("no member has reported its value of {key}"))?;
     let value = value.with_context(|| match row.default {
         KeyDefault::Described(words) => format!("{key} is not set (default: {})", words.replace('`', "")),
         KeyDefault::Unset | KeyDefault::Value(_) => format!("{key} is not set"),

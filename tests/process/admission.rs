@@ -163,7 +163,7 @@ impl Trial {
             if fs::read_to_string(dynamic).ok()?.contains(":observer") {
                 return Some(true);
             }
-            let is_unheeded = status(first).1.contains("has told other members");
+            let is_unheeded = status(first).1.contains("reported a different membership");
             (is_unheeded || self.refusals() > refusals).then_some(false)
         })
     }
@@ -269,7 +269,7 @@ fn the_command_after_a_removal_cuts_the_running_server_off() {
     let refused = said(&site.run_as("admin", "cert revoke x509:CN=server-4,OU=servers"));
     assert!(refused.contains("and the other members refuse it"), "{refused}");
     let steps = site.succeed("member remove 4");
-    let has_follower = || site.succeed("access").contains("Do servers follow that are not members? Yes");
+    let has_follower = || site.succeed("access").contains("Are any non-members following the leader? Yes");
     eventually("the removed server follows", || has_follower().then_some(()));
     lock_out(&site, &steps);
     eventually("it is cut off", || (!has_follower()).then_some(()));
@@ -354,7 +354,9 @@ fn access_begins_with_what_anybody_can_do() {
         let address = format!("http://{}", admin_address(&server));
         let output = zkd(&["access", "--json", "--server", &address]);
         assert_eq!(answers(&said(&output)), expected.map(Some), "{lines}");
-        assert!(said(&zkd(&["access", "--server", &address])).starts_with("Can anybody connect without a login?"));
+        assert!(
+            said(&zkd(&["access", "--server", &address])).starts_with("Can anybody connect without authentication?")
+        );
     }
     assert_eq!(answers(&Site::start("").succeed("access --json")), [Some(false); 3]);
 

@@ -74,7 +74,7 @@ fn a_restored_copy_may_take_over_unless_it_ran_beside_the_original() {
     };
     let (staging, _running) = restored();
     succeed(&["backup", location, "--server", &admin]);
-    assert!(refused(&["backup", location, "--server", &staging]).contains("is a copy of it"));
+    assert!(refused(&["backup", location, "--server", &staging]).contains("is a copy of that ensemble"));
     let (successor, _running) = restored();
     succeed(&["backup", location, "--server", &successor, "--keep", "1"]);
     assert_eq!(list(location).len(), 2, "nothing proves that the original is gone");

@@ -167,7 +167,7 @@ fn migrate_check_reports_the_problems_of_all_sections() {
 
     let report = check("", realm, [&good, &good, &good, missing]);
     expect(&report, &[]);
-    assert!(report["notes"].to_string().contains("cannot log in with the section Client"), "{report}");
+    assert!(report["notes"].to_string().contains("cannot authenticate with the section Client"), "{report}");
 
     let stranger = good.replace("zkquorum/a", "zkquorum/d");
     let report = check("", "permitted_enctypes = aes128-cts", [missing, &good, &stranger, &good]);

@@ -362,7 +362,7 @@ fn a_line_that_an_option_of_zkserver_sh_outranks_is_a_problem_until_it_is_fixed(
     // The process still has the first option.
     set_option("bob");
     let changed = check(&args).expect("a report");
-    assert_problem(&changed, "an option for superUser that outranks a line");
+    assert_problem(&changed, "an option for superUser that overrides a line");
     assert!(changed.next.concat().ends_with(" --fix"), "{changed}");
     let fixed = fix(&args).expect("writable");
     let text = fs::read_to_string(&file).expect("there");
@@ -373,7 +373,7 @@ fn a_line_that_an_option_of_zkserver_sh_outranks_is_a_problem_until_it_is_fixed(
     assert!(check(&args).expect("a report").ready);
     set_option("eve");
     let stopped = fix(&args).expect("a report");
-    assert_problem(&stopped, "an option for superUser that outranks a line");
+    assert_problem(&stopped, "an option for superUser that overrides a line");
     assert!(stopped.fixed.is_empty(), "a file beside zoo.cfg may be a leftover");
 }
 

@@ -355,7 +355,7 @@ fn a_tree_that_fails_its_digests_is_not_healthy_until_an_operator_accepts_it() {
     fs::copy(&foreign, dir.join(foreign.file_name().expect("a name"))).expect("copies");
     let is_reported = |server: &Server| {
         let status = zkd(&["status", &server.client_address().to_string()]);
-        String::from_utf8_lossy(&status.stdout).contains("failed its digests") && !status.status.success()
+        String::from_utf8_lossy(&status.stdout).contains("failed its digest check") && !status.status.success()
     };
     server.start();
     assert!(is_reported(&server));

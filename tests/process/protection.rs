@@ -389,7 +389,7 @@ fn a_command_that_revokes_names_its_victims_and_readmits_nobody() {
 
     site.succeed("cert revoke ann");
     fs::write(&inventory, second_copy).unwrap();
-    assert!(site.succeed("cert revoke ann --older").contains("already refuses more"));
+    assert!(site.succeed("cert revoke ann --older").contains("wider revocation is already in force"));
     let key = revocation_key(&site).unwrap();
     // As the command of 0.4.0 asks for it.
     let mut shorten = site.command_as("admin", &format!("config set --force {key}"));

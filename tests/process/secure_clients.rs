@@ -136,11 +136,11 @@ fn the_shell_says_why_it_cannot_connect() {
     let jaas = place.file("wrong.jaas", &format!("Client {{ {MODULE} username=bob password=guess; }};"));
     let login = place.file("login.cfg", &format!("java.security.auth.login.config={jaas}\n"));
     let wrong = refused(&login);
-    assert!(wrong.contains("the login has failed: unknown user or wrong password"), "{wrong}");
+    assert!(wrong.contains("authentication has failed: unknown user or wrong password"), "{wrong}");
     assert!(!wrong.contains("guess"), "{wrong}");
     let arguments = ["export", &place.address(), "/", "--client-configuration", &login];
     let export = command(&arguments).output().expect("zkd runs");
-    assert!(said(&export).contains("the login has failed"), "{}", said(&export));
+    assert!(said(&export).contains("authentication has failed"), "{}", said(&export));
 
     let other_section = format!("java.security.auth.login.config={jaas}\nzookeeper.sasl.clientconfig=Other\n");
     let output = place.shell(&place.file("other.cfg", &other_section), &["ls", "/"]);

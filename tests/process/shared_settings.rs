@@ -201,7 +201,7 @@ fn damaged_settings_admit_nobody_until_the_host_repairs_them() {
 fn no_limit_for_clients_applies_to_an_action() {
     let limits = "largeRequestThreshold=1\nlargeRequestMaxBytes=1B\ndataMaxBytes=65536\nrateLimit.all=requests=1 for ip:*\nconnection_throttle_tokens=1\nconnection_throttle_fill_time=3600000\n";
     let server = with_stored(&format!("{limits}superUser={}\n", "x".repeat(256 << 10)), false);
-    assert!(run_on_host(&server, "config set maxCnxns=9").unwrap_err().contains("bytes in all"));
+    assert!(run_on_host(&server, "config set maxCnxns=9").unwrap_err().contains("bytes in total"));
     let revocation = [
         "config",
         "set",

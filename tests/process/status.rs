@@ -107,6 +107,6 @@ fn a_server_starts_with_an_unknown_key_about_tls_and_status_mentions_it() {
         let server = Server::standalone(line);
         let output = zkd(&["status", &server.client_address().to_string()]);
         let text = String::from_utf8_lossy(&output.stdout);
-        assert_eq!(text.contains("ignores an unknown key about TLS or logins"), is_mentioned, "{text}");
+        assert_eq!(text.contains("ignores an unknown key about TLS or authentication"), is_mentioned, "{text}");
     }
 }

@@ -67,10 +67,10 @@ impl AccessQuestion {
 
     const fn text(self) -> &'static str {
         match self {
-            Self::Connect => "Can anybody connect without a login?",
-            Self::Write => "Can anybody write without a login?",
-            Self::Download => "Can anybody download the database without a login?",
-            Self::Follow => "Do servers follow that are not members?",
+            Self::Connect => "Can anybody connect without authentication?",
+            Self::Write => "Can anybody write without authentication?",
+            Self::Download => "Can anybody download the database without authentication?",
+            Self::Follow => "Are any non-members following the leader?",
         }
     }
 }

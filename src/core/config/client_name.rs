@@ -58,7 +58,7 @@ pub(super) fn identity(value: &mut ValueText<'_>, text: &str, with_hash: bool) -
 fn names_several(value: &mut ValueText<'_>, id: &str) -> bool {
     let why = match id.split([',', ';', ' ', '\t']).position(starts_with_scheme) {
         None if hash_bytes(id).is_none_or(|bytes| bytes < HASH_BYTES_MIN) => return false,
-        None | Some(0) => "the identity is one of another scheme, or has its scheme twice, and matches nobody",
+        None | Some(0) => "the identity belongs to another scheme, or repeats its scheme, so it matches nobody",
         Some(_) => {
             "it names several identities as one, and matches nobody; give each identity a key or a list item of its own"
         }
@@ -74,10 +74,12 @@ fn user(value: &mut ValueText<'_>, name: &str) -> String {
     let looks_like_list = name.contains([',', ';']) && !name.contains('=');
     if looks_like_list || name.contains('*') {
         value.unusable(format!(
-            "the identity {name} is no list or pattern, and matches nobody; name one user in each key"
+            "the identity {name} is not read as a list or a pattern, and matches nobody; name one user in each key"
         ));
     } else if name.contains(' ') {
-        value.remarks.push(Remark::Ambiguous(format!("\"{name}\" is read as one user; several need a key each")));
+        value
+            .remarks
+            .push(Remark::Ambiguous(format!("\"{name}\" is read as one user; use a separate key for each user")));
     }
     name.to_owned()
 }
@@ -98,10 +100,10 @@ fn certificate_id(value: &mut ValueText<'_>, typed: &str) -> String {
         .find(|(its, name)| its.is_alternative_name(name) && kind.is_none_or(|kind| kind == *its));
     let id = match (TypedSubject::parse(typed), alternative) {
         (Ok(subject), _) if is_literal && (subject.id.clone() + ",").contains("=*,") => {
-            Err("* is no wildcard here".to_owned())
+            Err("* is not a wildcard here".to_owned())
         }
         (Err(_), Some((ClientIdentity::Uri, uri))) if is_literal && uri.ends_with('*') => {
-            Err("* is no wildcard here".to_owned())
+            Err("* is not a wildcard here".to_owned())
         }
         (Ok(TypedSubject { id, assumed_order: Some(program), repeats_common_name: false }), _) => {
             value.remarks.push(Remark::Ambiguous(format!(

@@ -100,7 +100,8 @@ impl ModuleOptions<'_> {
             None => return Err("there is no principal; add principal=\"service/host@REALM\"".to_owned()),
         };
         let keytab = self.keytab()?.ok_or(
-            "there is no keytab, so clients cannot log in; add useKeyTab=true and keyTab=\"/path/to/the.keytab\"",
+            "there is no keytab, so clients cannot authenticate; add useKeyTab=true and \
+             keyTab=\"/path/to/the.keytab\"",
         )?;
         Ok(KerberosService { principal, keytab, is_default_keytab: self.text("keyTab").is_none(), place })
     }
@@ -137,7 +138,8 @@ impl ModuleOptions<'_> {
                     .to_owned())
             }
             (Some(ANY_PRINCIPAL), ..) => {
-                Err("principal=\"*\" is only for incoming connections; name the principal to log in as".to_owned())
+                Err("principal=\"*\" is only for incoming connections; name the principal that this server \
+                    authenticates as".to_owned())
             }
             _ => Ok(KerberosClient { principal, keytab, is_default_keytab, ticket_cache, place }),
         }

@@ -157,7 +157,7 @@ impl SharedSettings {
         let keys: Vec<_> = keys.iter().map(|key| Self::key(key)).collect();
         let own = self.only_protections();
         if let Some(unknown) = keys.iter().find(|key| own.get(key).is_none() && kept.get(key).is_none()) {
-            return Err(format!("neither this member nor the ensemble has a protection {unknown:?}"));
+            return Err(format!("neither this member nor the ensemble has a security setting {unknown:?}"));
         }
         let others = self.with_refusals_of(kept).filter(|key, _| !keys.contains(&key));
         Ok(others.overlaid(kept.filter(|key, _| keys.contains(&key))))

@@ -159,8 +159,8 @@ impl Config {
         if wanted && is_missing {
             let section = &self.sasl.section;
             let text = format!(
-                "{file}: there is no section {section}, so clients cannot log in with SASL; add it, or name another one with \
-                 sasl.serverconfig"
+                "{file}: there is no section {section}, so clients cannot authenticate with SASL; add it, or name \
+                 another one with sasl.serverconfig"
             );
             self.note(NoteLevel::Warning, text);
         }
@@ -189,7 +189,8 @@ impl Config {
         }
         if self.sasl.file.is_none() && schemes.iter().any(|scheme| scheme == SCHEME) {
             let text = format!(
-                "{file}: clients must log in with SASL, but no passwords are configured, so all clients are refused; set {JAAS_FILE}"
+                "{file}: clients must authenticate with SASL, but no passwords are configured, so all clients are \
+                 refused; set {JAAS_FILE}"
             );
             self.note(NoteLevel::Warning, text);
         }

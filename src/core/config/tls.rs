@@ -326,7 +326,7 @@ pub(super) fn protocol(value: &mut ValueText<'_>) -> ValueResult<TlsVersion> {
     let is_list = value.normal.0.contains(',');
     match highest {
         Some(version) if !is_list => Ok(version),
-        _ => expected("TLSv1.3 or TLSv1.2; a list belongs into enabledProtocols"),
+        _ => expected("TLSv1.3 or TLSv1.2; a list belongs in enabledProtocols"),
     }
 }
 

@@ -230,7 +230,8 @@ pub(super) fn size_or_off(value: &mut ValueText<'_>) -> ValueResult<Option<usize
 pub(super) fn total_size<T: TryFrom<i64>>(value: &mut ValueText<'_>, most: i64) -> ValueResult<T> {
     if let Ok(bytes @ 1..) = value.text.parse::<u16>() {
         value.unusable(format!(
-            "{bytes} bytes are too few for all clients; add a unit, as in {bytes}M, or write {bytes}B"
+            "{bytes} bytes is too small for a limit that all clients share; add a unit, as in {bytes}M, or write \
+             {bytes}B"
         ));
     }
     size(value, 1..=most)

@@ -131,12 +131,14 @@ impl Warning {
             Self::Repairing { reason } => {
                 format!("has a damaged database ({reason}), and does not vote until a leader has replaced it")
             }
-            Self::JustRepaired { reason } => format!("has just replaced a damaged database by the leader's ({reason})"),
+            Self::JustRepaired { reason } => {
+                format!("has just replaced a damaged database with the leader's ({reason})")
+            }
             Self::Outvoted => "has a tree that differs from that of a quorum, and does not repair itself".into(),
             Self::DigestDiffers => "has a tree whose digest differs from the leader's".into(),
-            Self::SuspectTree => "has a tree that failed its digests at a start, so data may be wrong or missing: replace it \
-                 from an older backup or while a sound member leads, or accept it by creating the file acceptTree in version-2 \
-                 of its dataDir"
+            Self::SuspectTree => "has a tree that failed its digest check at startup, so data may be wrong or \
+                missing: restore an older backup, resynchronise it from a healthy leader, or accept it by creating \
+                the file acceptTree in version-2 of its dataDir"
                 .into(),
             Self::DamagedFile { finding } => format!("has a damaged file that its next start would need ({finding})"),
             Self::CertificateExpires { seconds_left } => match seconds_left / 60 {
@@ -147,7 +149,7 @@ impl Warning {
             },
             Self::DamagedSettings { trust } => {
                 let consequence = match trust {
-                    SettingsTrust::Intact | SettingsTrust::LastIntact => "it applies the last intact ones",
+                    SettingsTrust::Intact | SettingsTrust::LastIntact => "it applies the last intact version",
                     SettingsTrust::Salvaged => "it cannot trust them, and accepts operators only on its host",
                     SettingsTrust::Lost => "it cannot read them, and serves no clients",
                 };
@@ -160,8 +162,8 @@ impl Warning {
                 ProtectionKind::list(protections)
             ),
             Self::KeptProtections { protections } => format!(
-                "has kept protections from before a restore or repair that differ from the ensemble's ({}). Store them with \
-                 `zkd config adopt`",
+                "has kept security settings from before a restore or repair that differ from the ensemble's ({}). \
+                 Store them with `zkd config adopt`",
                 ProtectionKind::list(protections)
             ),
             Self::FullQuota { name, path } if may_name(path) => {
@@ -180,7 +182,8 @@ impl Warning {
             }
             // The key is not named, because a mistyped line can have a password in it.
             Self::IgnoresSecurityKey => {
-                "ignores an unknown key about TLS or logins: see `unknown key` in its log, or `zkd migrate check`"
+                "ignores an unknown key about TLS or authentication: see `unknown key` in its log, or `zkd migrate \
+                 check`"
                     .into()
             }
             Self::KeepsOldCertificate => {

@@ -69,7 +69,8 @@ impl JvmOptions {
             for word in variable(name).unwrap_or_default().split([' ', '\t', '\n']) {
                 if let Some(property) = quoted_property(word) {
                     unreadable.push(format!(
-                        "{name} has quotes around -D{property}, which Java would not take for an option; remove them"
+                        "{name} has quotes around -D{property}, which Java would not recognise as an option; remove \
+                         them"
                     ));
                 }
                 arguments.push(word.to_owned());

@@ -159,9 +159,9 @@ impl ElectionPort {
         let _sender_lives_in_self = foreign.wait_for(is_replaced).await.map(drop);
         let addresses = self.shared.listen_addresses.borrow().join(", ");
         let reason = format!(
-            "this server's entry now has {addresses}, which is not on this host. If another host has replaced it, wipe this one. \
-             If it is the replacement, run `zkd member replace`, and then start it with new files. \
-             If other servers reach it at an address that it does not have, set quorumListenOnAllIPs=true"
+            "this server's entry now has {addresses}, which is not on this host. If another host has replaced this \
+             one, wipe this host. If this host is the replacement, run `zkd member replace`, and then start it with \
+             new files. If other servers reach it at an address that it does not have, set quorumListenOnAllIPs=true"
         );
         io::Error::new(io::ErrorKind::AddrNotAvailable, reason)
     }

@@ -107,7 +107,7 @@ fn read_login(path: &Path, client: Option<&Principal>) -> Result<ServiceTicket, 
     let owner = &cache.client;
     // Java ignores the letter case here, as Active Directory does.
     if let Some(client) = client.filter(|client| !client.to_string().eq_ignore_ascii_case(&owner.to_string())) {
-        return Err(fail(format!("it has the tickets of {owner}, but this login is for {client}: {kinit}")));
+        return Err(fail(format!("it has the tickets of {owner}, but the configured principal is {client}: {kinit}")));
     }
     match cache.login() {
         None => Err(fail(format!("it has no ticket-granting ticket with an AES session key: {kinit}"))),

@@ -117,7 +117,10 @@ pub(crate) fn store_kept_settings(view: &ServerView, own: Config, shared: Settin
         if is_damaged { Err(ApiError::refused("they are damaged")) } else { Ok(()) }
     };
     if let Err(error) = edit.run(view, unless_damaged) {
-        tracing::warn!(error = error.text, "cannot store the protections that this server has kept; trying again");
+        tracing::warn!(
+            error = error.text,
+            "cannot store the security settings that this server has kept; trying again"
+        );
         std::thread::sleep(Duration::from_secs(1));
     }
 }

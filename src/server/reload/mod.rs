@@ -126,7 +126,10 @@ impl ServerReloader {
         let warnings = health.warnings();
         let known = std::mem::replace(&mut *self.server.view().metrics.settings.health.lock(), health).warnings();
         for warning in warnings.iter().filter(|warning| !known.contains(warning)) {
-            tracing::error!(this_server = warning.text(|_| true), "the shared settings do not protect as they should");
+            tracing::error!(
+                this_server = warning.text(|_| true),
+                "the shared settings are not fully enforced on this server"
+            );
         }
     }
 

@@ -189,7 +189,10 @@ impl Copier {
             });
             match origin.relation {
                 Relation::Continues if self.writer.has_other_recipients() && Some(zxid) < self.log_end() => {
-                    bail!("other keys need a new backup, and {from} declines to take a newer snapshot for now")
+                    bail!(
+                        "the changed encryption keys need a new backup, and {from} declines to take a newer \
+                        snapshot for now"
+                    )
                 }
                 Relation::Continues
                     if is_backed_up && !self.writer.has_other_recipients() && !self.writer.is_damaged() =>

@@ -84,8 +84,9 @@ fn revoke_identity(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCo
         // The server's objections come first, because --force would overrule them unseen.
         store(&remote, &name, &revoked, &summary, StoreOptions { force: false, dry_run: true })?;
         bail!(
-            "no connected client has exactly the identity {}; `zkd access` shows those that are connected, and an operator's ends \
-             with ,OU=operators. If it is right, and another operator remains, add --force",
+            "no connected client has exactly the identity {}; `zkd access` shows the connected identities, and an \
+             operator's identity ends with ,OU=operators. If the identity is right, and another operator remains, \
+             add --force",
             Safe(&args.name)
         );
     }
@@ -128,8 +129,9 @@ fn revoke_former_member(directory: &Path, args: &RevokeArgs) -> anyhow::Result<E
             )
         }
         [(first, _), (second, _), ..] => bail!(
-            "{first} and {second} have this identity too, so the former member's certificate cannot be told from theirs. Block \
-             its host with a firewall, or renew theirs and then revoke the old one with `zkd config set revokedClient.NAME`"
+            "{first} and {second} have this identity too, so the former member's certificate cannot be distinguished \
+             from theirs. Block its host with a firewall, or renew theirs and then revoke the old one with `zkd \
+             config set revokedClient.NAME`"
         ),
     };
     let result = store(&remote, &key_name(&revoked.id), &revoked, &summary, args.store_options())?;
@@ -220,8 +222,8 @@ fn store(
     let (result, mut json) = remote.act(member, &request)?;
     let done = match (&later, options.dry_run) {
         (Some(_), _) => format!(
-            "The ensemble already refuses more: all certificates of {id} that are valid from {until} or earlier. That stays so, \
-             and may include the last one in this directory."
+            "A wider revocation is already in force: all certificates of {id} that are valid from {until} or \
+             earlier. It stays in force, and may include the latest certificate in this directory."
         ),
         (None, true) => format!("Would revoke {summary}."),
         (None, false) => format!("Revoked {summary}."),

@@ -218,9 +218,9 @@ pub(super) fn newcomer_warning(config: &Config) -> Option<String> {
     let settings = &config.tls.quorum_settings;
     let verifies_callers = config.tls.quorum && settings.verify_hosts && settings.verify_client_hosts != Some(false);
     (verifies_callers && settings.reverse_lookups.is_none()).then(|| {
-        "any host with a certificate for its name from the members' CA can join without a vote, and read all data, while Apache \
-         3.9.6 and later also need its IP address in the certificate; if that CA signs for other hosts, add \
-         ssl.quorum.allowReverseDnsLookup=false"
+        "any host with a certificate for its name from the members' CA can join without a vote, and read all data, \
+         whereas Apache 3.9.6 and later also require its IP address in the certificate; if that CA signs for other \
+         hosts, add ssl.quorum.allowReverseDnsLookup=false"
             .to_owned()
     })
 }

@@ -173,8 +173,8 @@ impl Takeover<'_> {
                 report.problems.extend(apache.jvm.unreadable.iter().map(problem));
             } else {
                 report.problems.push(format!(
-                    "no Apache server is seen running on these data, so its options are unknown, and may demand a login; \
-                     start it and check as root, or {way_out}"
+                    "no Apache server is seen running on these data, so its options are unknown, and may require \
+                     authentication; start it and check as root, or {way_out}"
                 ));
             }
         }
@@ -249,7 +249,8 @@ impl Takeover<'_> {
             if dir.is_absolute() && server.process.command.path(dir).is_dir() && !server.process.command.names(dir, dir)
             {
                 report.problems.push(format!(
-                    "Apache sees another directory at {} than zkd would, as with PrivateTmp; move the data to a common one",
+                    "Apache sees a different directory at {} than zkd would, as with PrivateTmp; move the data to a \
+                     directory that both can see",
                     dir.display()
                 ));
             }
@@ -264,8 +265,8 @@ impl Takeover<'_> {
             && server.process.started_before_edit_of(jaas)
         {
             report.warnings.push(format!(
-                "{} has changed since Apache started, and the check cannot see what Apache has read; zkd gets the new \
-                 logins, as Apache would after a restart",
+                "{} has changed since Apache started, and the check cannot see what Apache has read; zkd gets the \
+                 new credentials, as Apache would after a restart",
                 jaas.display()
             ));
         }
@@ -297,8 +298,8 @@ fn unknown_security_keys(config: &Config, apache: &ApacheLaunch) -> Vec<String> 
     }
     let problem = |key: &String| {
         format!(
-            "zkd does not know {key}, which seems to be about TLS or logins, and would ignore it; correct its name, or \
-             remove it if Apache does not need it"
+            "zkd does not know {key}, which seems to be about TLS or authentication, and would ignore it; correct \
+             its name, or remove it if Apache does not need it"
         )
     };
     keys.iter().map(problem).collect()

@@ -170,8 +170,8 @@ impl SettingsComparison {
         report.problems.extend(self.changes.iter().map(|one| self.describe(one)));
         for one in &self.outranked {
             report.problems.push(format!(
-                "zkServer.sh has an option for {} that outranks a line with another value, which would apply if the option \
-                 were removed; give both the same value, or remove one",
+                "zkServer.sh has an option for {} that overrides a line with a different value; that line would \
+                 apply if the option were removed; give both the same value, or remove one",
                 one.key
             ));
         }

@@ -64,7 +64,8 @@ pub(super) fn warnings(root: &Path, data_dirs: &[&Path]) -> Vec<String> {
     let watchdogs = jobs.iter().filter(|file| !file.starts_with(root.join(UNITS)) && names_process(root, file));
     let watchdogs = watchdogs.map(|file| {
         format!(
-            "{} seems to start or look for the process QuorumPeerMain, but zkd's is called zkd; let it ask `zkServer.sh status`",
+            "{} seems to start or look for the process QuorumPeerMain, but zkd's is called zkd; change the job to \
+             use `zkServer.sh status`",
             file.display()
         )
     });

@@ -192,9 +192,9 @@ fn check_data_limit(bytes: u64, settings: &ServerSettings, report: &mut Migratio
     } else if DataLimit::is_close(bytes, limit) {
         report.notes.push(format!("{facts}, so zkd may soon refuse writes that add data; {advice}"));
     } else if settings.config.memory.memory_bytes_max.is_none() {
-        report
-            .notes
-            .push(format!("{facts}; if the server gets less than this command, check with --set memoryMaxBytes=SIZE"));
+        report.notes.push(format!(
+            "{facts}; if the server gets less memory than this command, check with --set memoryMaxBytes=SIZE"
+        ));
     }
     Some(limit)
 }

@@ -54,8 +54,8 @@ pub(super) fn missing_data(
         // Without an open log it has written nothing since its start, so its files end exactly where its data do.
         (None, Some(served)) if has_client_port && answer.is_standalone == Some(true) && served < loaded => {
             return Some(format!(
-                "Apache has data up to zxid {served}, but the files in {} go on to {loaded}, so it has loaded other ones; \
-                 correct dataDir and dataLogDir",
+                "Apache has data up to zxid {served}, but the files in {} continue to {loaded}, so Apache has loaded \
+                 different files; correct dataDir and dataLogDir",
                 directory.display()
             ));
         }

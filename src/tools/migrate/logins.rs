@@ -141,7 +141,9 @@ fn check_client_section(config: &Config, file: &Path, properties: &JavaPropertie
         Err(error) => found.problems.push(error.to_string()),
     }
     let new = found.problems.iter().filter(|problem| !report.problems.contains(problem));
-    report.notes.extend(new.map(|problem| format!("zkd's tools cannot log in with the section Client: {problem}")));
+    report
+        .notes
+        .extend(new.map(|problem| format!("zkd's tools cannot authenticate with the section Client: {problem}")));
 }
 
 struct KerberosCheck<'a> {

@@ -96,7 +96,8 @@ impl Takeover<'_> {
         }
         if let Err(why) = self.known_service() {
             report.warnings.push(format!(
-                "not checked: what starts Apache and what depends on it, because {why}; see that nothing starts it beside zkd"
+                "not checked: what starts Apache and what depends on it, because {why}; make sure that nothing \
+                 starts Apache while zkd runs"
             ));
         }
         let Some(apaches) = self.apaches_service() else { return };
@@ -151,8 +152,12 @@ impl Takeover<'_> {
             if let Ok(dir) = dir.canonicalize()
                 && !awaited.contains(&device(&dir))
             {
-                let problem =
-                    format!("{} waits for its disks, and {} not for that of {}", apaches.name, own.name, dir.display());
+                let problem = format!(
+                    "{} waits for its disks to be mounted, but {} does not wait for the disk of {}",
+                    apaches.name,
+                    own.name,
+                    dir.display()
+                );
                 findings.add(problem, [format!("{MOUNTS}={}", unit_word(&dir.to_string_lossy()))]);
             }
         }
@@ -165,7 +170,7 @@ impl Takeover<'_> {
             None => Vec::new(),
         };
         if let Some(lost) = apaches.list("IPAddressDeny").iter().find(|address| !denied_by_zkd.contains(address)) {
-            let problem = format!("{} has IPAddressDeny={lost}, and no service of zkd has", apaches.name);
+            let problem = format!("{} has IPAddressDeny={lost}, but no zkd service has that filter", apaches.name);
             findings.add(problem, NETWORK_FILTERS.map(|key| format!("{key}={}", apaches.list(key).join(" "))));
         }
     }

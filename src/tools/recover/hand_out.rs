@@ -177,9 +177,10 @@ fn refuse_loss(member: &Survivor, is_foreign: bool, end: Zxid) -> anyhow::Result
         "nothing was changed: {data_dir} has the data of another ensemble. Check the host. To replace them, add --yes"
     );
     let advice = if last.epoch() / RESTORE_EPOCH_STEP > end.epoch() / RESTORE_EPOCH_STEP {
-        "This member has served since a recovery or restore. To discard that one, with what clients have written since"
+        "This member has served since a recovery or restore. To discard that recovery or restore, and everything \
+         that clients have written since"
     } else {
-        "To keep them, stop the other members and run zkd recover here. To give them up"
+        "To keep those transactions, stop the other members and run zkd recover here. To discard them"
     };
     ensure!(
         last <= end,

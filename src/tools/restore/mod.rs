@@ -86,7 +86,10 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         && point == PointInTime::Latest
     {
         if matches!(absent, AbsentLog::Lost(_)) {
-            bail!("nothing was changed: {absent}. If the log is gone for good, give that option the source directory");
+            bail!(
+                "nothing was changed: {absent}. If the log is gone for good, pass the source directory as \
+                --data-log-dir"
+            );
         }
         print_error_line(format!("zkd: warning: {absent}"));
     }

@@ -113,11 +113,12 @@ impl NewestProtections {
 
         let mut lines = Vec::new();
         let origin = if !keeps {
-            "the protections go back with the data"
+            "the security settings are rolled back with the data"
         } else if choice.staying().is_some() {
-            "the protections stay as they are on the target"
+            "the security settings stay as they are on the target"
         } else {
-            "the protections are the newest of the source; repeat any later revocation or change of the password"
+            "the security settings are the newest ones in the source; repeat any later revocation or change of the \
+             password"
         };
         if target.is_some() || !source.settings.values.is_empty() {
             lines.push(origin.to_owned());
@@ -146,7 +147,7 @@ impl NewestProtections {
             lines.push(format!("the quota of {path} goes back: {limits} -> {restored}"));
         }
         if result.values != restored.values {
-            lines.push("these protections are in force once this server runs zkd 0.5.0 or later".to_owned());
+            lines.push("these security settings are in force once this server runs zkd 0.5.0 or later".to_owned());
         }
         (file, lines.iter().map(|line| Safe(line).to_string() + "\n").collect())
     }

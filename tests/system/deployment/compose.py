@@ -271,8 +271,8 @@ def check_logins(podman):
     for image, env, mounts, text in (
             (confluent, CONFLUENT.env, {TEMPLATE: podman.new_file("clientPort={{ env['PORT'] }}")}, "uses Jinja"),
             (confluent, CONFLUENT.env, {"/etc/kafka/zookeeper.properties": demanding}, "is replaced at every start"),
-            (confluent, {**CONFLUENT.env, "JVMFLAGS": LOGIN_FLAGS}, {}, "JVMFLAGS demands a login"),
-            (default, {**CONFLUENT.env, **OPEN}, {TEMPLATE: demanding}, TEMPLATE + " demands a login"),
+            (confluent, {**CONFLUENT.env, "JVMFLAGS": LOGIN_FLAGS}, {}, "JVMFLAGS requires authentication"),
+            (default, {**CONFLUENT.env, **OPEN}, {TEMPLATE: demanding}, TEMPLATE + " requires authentication"),
             (default, {}, {"/opt/bitnami/zookeeper/conf/zoo.cfg": demanding}, "-bitnami"),
             (default, {**CONFLUENT.env, **CONFLUENT.members, **OPEN}, {}, "ZOOKEEPER_SERVERS names the members"),
             (official, {"ZOO_CFG_EXTRA": DEMAND}, {"/conf/zoo.cfg": plain}, "ask for sessionRequireClientSASLAuth")):

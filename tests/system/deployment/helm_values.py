@@ -142,7 +142,7 @@ REFUSED = {
     "{auth: {quorum: {enabled: true, learnerUser: a, learnerPassword: x, serverUsers: a, serverPasswords: z}}}": "could not log in",
     "{backup: {enabled: true, location: 's3://b'}}": "adminServer.listenOnAllIPs",
     BACKUP % "location: /tmp/b, persistence: {enabled: true}": "lost with the pod",
-    BACKUP % "location: 's3://b'": "needs a login",
+    BACKUP % "location: 's3://b'": "needs credentials",
     BACKUP % "recipients: [AGE-SECRET-KEY-1]": "recipients",
 }
 # What the charts of NiFi and SigNoz pass to their dependency zookeeper.

@@ -136,7 +136,7 @@ def check_edited(zkd):
                 create(other, "/other-%d" % number)
             other.stop()
             config.write_text(names_copy.replace(str(copy), other.data_dir))
-            expect_problem(zkd, server, "it has loaded other ones")
+            expect_problem(zkd, server, "Apache has loaded different files")
     return "edited: a file that names other data is not ready, even if Apache has not written since its start"
 
 

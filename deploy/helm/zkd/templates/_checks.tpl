@@ -144,7 +144,7 @@
   {{- fail "backup.enabled needs adminServer.listenOnAllIPs=true, because the backup reads from the admin servers" -}}
 {{- end -}}
 {{- if not (or $backup.auth.existingSecret (and $backup.tls.enabled $backup.tls.clientCertificate)) -}}
-  {{- fail "backup.enabled needs a login: backup.auth.existingSecret, or backup.tls.enabled with a client certificate" -}}
+  {{- fail "backup.enabled needs credentials: backup.auth.existingSecret, or backup.tls.enabled with a client certificate" -}}
 {{- end -}}
 {{- $quorum := include "zkd.tlsFiles" (dict "context" . "side" "quorum") | fromJson -}}
 {{- if and $backup.tls.enabled (not $backup.tls.existingSecret) (or (not .Values.tls.quorum.enabled) $quorum.passwords) -}}

@@ -161,7 +161,7 @@ the server in pod {{ $ordinal }} has the ID {{ $id }} on its volume, and these v
 {{- if and .found.isRunning (or .old.isFixed .new.isFixed) (or $added $removed (and $grows (eq $before 1))) }}
 the members can change only between two releases of this chart that run an ensemble without reconfigEnabled. First upgrade with the same members (replicaCount={{ len $old.pods }}), and wait until all pods are ready.
 {{- else if and (not .found.isRunning) $removed (le (mul 2 (sub $before $removed)) $before) }}
-the claims hold the data of {{ $before }} voters, and these values keep no majority of them. Start with replicaCount={{ len $old.pods }}. Delete the claims of servers that were removed earlier, or all claims to discard the data.
+the claims hold the data of {{ $before }} voters, and these values do not keep a majority of them. Start with replicaCount={{ len $old.pods }}. Delete the claims of servers that were removed earlier, or all claims to discard the data.
 {{- else if gt (max (len $added) $removed) 2 }}
 an upgrade can add or remove at most two voters; there are {{ $before }}, and these values ask for {{ $after }}. Upgrade in steps, and wait after each until all pods are ready.
 {{- else if gt (mul 2 (len $empty)) $after }}
@@ -178,7 +178,7 @@ an upgrade can add or remove at most two voters; there are {{ $before }}, and th
 {{- end -}}
 {{- $before := len .old.voters -}}
 {{- if le (mul 2 $staying) $before }}
-only {{ $staying }} of the {{ $before }} voters would stay. That is no majority, so they could never elect a leader. Keep at least {{ add1 (div $before 2) }} in this upgrade. For a single voter, install another release, and move the data with `zkd export` and `zkd import`.
+only {{ $staying }} of the {{ $before }} voters would stay. That is not a majority, so they could never elect a leader. Keep at least {{ add1 (div $before 2) }} in this upgrade. For a single voter, install another release, and move the data with `zkd export` and `zkd import`.
 {{- end -}}
 {{- end -}}
 

@@ -25,7 +25,7 @@ pub(super) fn silent_gaps(members: &[Member]) -> Vec<Finding> {
             .filter(|one| names.contains(one.name()) && (has_none || !accepts(one)))
             .collect();
         let why = match info.settings.is_empty() {
-            _ if has_none => "it runs an older release of zkd, and has not found them",
+            _ if has_none => "it runs an older release of zkd, and has not found the shared settings",
             true => "it runs Apache ZooKeeper or an older release of zkd",
             false => "check sharedSettings and sharedSettings.ignore in its zoo.cfg",
         };

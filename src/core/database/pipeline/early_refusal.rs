@@ -32,7 +32,8 @@ pub(super) const fn are_too_many_checks(parts: usize, identities: &[Identity]) -
 }
 
 /// What [`log_too_large`] says about [`are_too_many_checks`].
-pub(super) const CHECKS_LIMIT: &str = "the operations of a multi, times the client's identities, may be 1,048,576";
+pub(super) const CHECKS_LIMIT: &str =
+    "the number of operations in a multi, times the number of the client's identities, must not exceed 1,048,576";
 
 /// Counts and logs a request that is refused because of its size. `limit` says what `size` measures, and names the setting.
 #[cold]

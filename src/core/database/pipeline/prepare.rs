@@ -177,7 +177,8 @@ impl TxnPreparer {
         let limit = if are_too_many_checks(ops.len(), identities) {
             CHECKS_LIMIT
         } else if self.removes_too_much(ops) {
-            "the removeRecursives of a multi, times the znodes that are being changed, may be 16,777,216"
+            "the number of removeRecursive operations in a multi, times the number of znodes with pending changes, \
+             must not exceed 16,777,216"
         } else {
             return false;
         };

@@ -154,8 +154,8 @@ impl UnreadResponses {
         if let Some(Holder { connection, memory, .. }) = stalled.first() {
             warn!(
                 connections = stalled.len(), client = %connection.address(), bytes = memory.bytes(), limit = self.max.load(Relaxed),
-                "closing the connections of clients that are not reading their responses: others wait for room below \
-                 unreadAnswersMaxBytes"
+                "closing the connections of clients that are not reading their responses: other clients are waiting, \
+                 because unread responses are limited by unreadAnswersMaxBytes"
             );
         }
     }

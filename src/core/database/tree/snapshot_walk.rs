@@ -171,7 +171,11 @@ impl Tree {
         if bytes > self.old_bytes_max
             && let Some((number, _)) = self.walks().max_by_key(|(_, bytes)| *bytes)
         {
-            warn!(bytes, "giving up a snapshot: the znodes that have changed meanwhile take too much memory");
+            warn!(
+                bytes,
+                "giving up a snapshot: the old versions of znodes that have changed since it began take too \
+                much memory"
+            );
             self.end_walk(number);
         }
     }

@@ -598,7 +598,7 @@ impl Leader {
             if let Some(reason) = learner.why_late(peer, now.instant) {
                 late.push(Rejected { link: *link, reason });
             } else if is_unconfirmed && learner.is_serving() && !learner.features.has_leases() {
-                let reason = "it has no leases, and no quorum has confirmed this leader for syncLimit";
+                let reason = "it does not support leases, and no quorum has confirmed this leader for syncLimit";
                 late.push(Rejected { link: *link, reason });
             }
             learner.note_missing_ack(now.instant, last_proposal);

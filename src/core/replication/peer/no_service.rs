@@ -165,9 +165,9 @@ fn why_no_leader(peer: &PeerState, election: &Election) -> String {
                 .to_owned();
         }
         HistoryState::Lost if peer.log.last == Zxid(-1) && peer.epochs.accepted < 0 => {
-            return "this server is empty, and waits to join the existing ensemble; it does not vote until a leader has sent it \
-                    the database. If a majority has lost its data, see `zkd recover`; to found a new ensemble, create an empty \
-                    file `initialize` in dataDir and restart"
+            return "this server is empty, and waits to join the existing ensemble; it does not vote until a leader \
+                has sent it the database. If a majority has lost its data, see `zkd recover`; to start a new \
+                ensemble, create an empty file `initialize` in dataDir and restart"
                 .to_owned();
         }
         HistoryState::Lost if peer.log.last == Zxid(-1) => {
@@ -190,7 +190,8 @@ fn why_no_leader(peer: &PeerState, election: &Election) -> String {
                 .to_owned();
         }
         HistoryState::Known if election.awaits_call() => {
-            return "this server is empty, and waits briefly for an existing ensemble before it founds one".to_owned();
+            return "this server is empty, and waits briefly for an existing ensemble before it starts a new one"
+                .to_owned();
         }
         HistoryState::Known => {}
     }

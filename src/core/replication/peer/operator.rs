@@ -89,7 +89,9 @@ impl QuorumPeer {
                      release of zkd; such a leader gives up the leadership only when it is restarted"
                 )),
             },
-            _ if self.election.is_none() => Err("this server is standalone, so there is no other to lead".to_owned()),
+            _ if self.election.is_none() => {
+                Err("this server is standalone, so there is no other server to take over the leadership".to_owned())
+            }
             _ => {
                 let reason = peer.role_status.no_service.as_deref().unwrap_or("it is looking for one");
                 Err(format!("server {} has no leader: {reason}", peer.me().0))

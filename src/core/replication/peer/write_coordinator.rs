@@ -519,7 +519,7 @@ impl WriteCoordinator {
             if let Some(sid) = peer.member_that_cannot_apply(&next) {
                 warn!(
                     server = sid.0,
-                    "refusing a reconfiguration: a member's release knows no IDs above 255; upgrade it first"
+                    "refusing a reconfiguration: a member's release does not support IDs above 255; upgrade it first"
                 );
                 return Ok(None);
             }

@@ -239,9 +239,10 @@ fn warn_if_unknown(info: &LearnerInfo, from: SocketAddr, certificate_for: Option
             sid = info.sid,
             %from,
             certificate_for,
-            "a connecting learner is not in this server's configuration; it may receive the whole database. If you do not \
-             recognize it, use a firewall to restrict the port to the ensemble's servers, or demand a certificate \
-             (sslQuorum, with a CA only for members) or a login (quorum.auth.serverRequireSasl)"
+            "a connecting learner is not in this server's configuration; it may receive the whole database. If you \
+             do not recognize it, use a firewall to restrict the port to the ensemble's servers, or require a \
+             certificate (sslQuorum, with a CA only for members) or SASL authentication \
+             (quorum.auth.serverRequireSasl)"
         );
     }
 }

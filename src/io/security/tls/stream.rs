@@ -250,7 +250,8 @@ impl Stream {
                 client = self.peer_address().ok().map(display),
                 subject = certificate_names::subject(certificate).map(|subject| certificate_names::printable(&subject)),
                 reason,
-                "a client's certificate gives it no identity by ssl.clientIdentity; it is treated as a client without one"
+                "a client's certificate has no identity of the kind that ssl.clientIdentity selects; the client is \
+                 treated as having no certificate"
             );
         };
         certificate_names::client_id(certificate, kind).inspect_err(warn).ok()

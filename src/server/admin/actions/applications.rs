@@ -104,8 +104,8 @@ pub(in super::super) async fn add(call: &ActionCall, request: AddApp) -> ApiResu
     result.warnings = checked.warnings;
     if rule.mode == AppMode::Report {
         lines.push(format!(
-            "Its rule, quota and rate limit refuse and delay nothing yet; `zkd app list` and the servers' logs show what they would. \
-             `zkd app add {name} --enforce` ends that."
+            "Its rule, quota and rate limit are not enforced yet; `zkd app list` and the servers' logs show what \
+             they would refuse or delay. To enforce them, run `zkd app add {name} --enforce`."
         ));
     }
     if after.subtrees.iter().any(has_quota) && !settings.enforce_quota {

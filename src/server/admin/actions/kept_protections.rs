@@ -14,7 +14,7 @@ pub(in super::super) async fn adopt(call: &ActionCall, request: AdoptProtections
     let AdoptProtections { keys, discard, dry_run } = request;
     let server = layers(call).await?;
     let Some(kept) = server.1.conflicting().cloned() else {
-        let message = "This member has kept no protections that differ from the ensemble's.".to_owned();
+        let message = "This member has kept no security settings that differ from the ensemble's.".to_owned();
         return Ok(SettingsChanged { message, ..SettingsChanged::default() });
     };
     if discard {
@@ -26,7 +26,7 @@ pub(in super::super) async fn adopt(call: &ActionCall, request: AdoptProtections
             ADMIN_WORK.run(move || reloader.wait().discard_kept()).await.map_err(failed)?;
         }
         let verb = if dry_run { "Would discard" } else { "Discarded" };
-        let message = format!("{verb} the protections that this member has kept; only the ensemble's apply.");
+        let message = format!("{verb} the security settings that this member has kept; only the ensemble's apply.");
         return Ok(SettingsChanged { message, changed: true, ..SettingsChanged::default() });
     }
 
@@ -66,7 +66,8 @@ pub(in super::super) async fn adopt(call: &ActionCall, request: AdoptProtections
     }
     if stored != kept {
         lines.push(
-            "This member's values could admit somebody. To store one, add its key to the command. To drop them, add --discard."
+            "This member's values could give somebody access. To store a value, add its key to the command. To drop \
+             them, add --discard."
                 .to_owned(),
         );
     }

@@ -43,7 +43,9 @@ pub(in super::super) async fn run(
                 return Err(ApiError::refused(format!("the leader was not moved: {reason}")));
             }
             (Some(Err(reason)), Some(_)) => {
-                return Err(ApiError::failed(format!("the leader has given up the hand-over and serves on: {reason}")));
+                return Err(ApiError::failed(format!(
+                    "the leader has given up the hand-over and remains the leader: {reason}"
+                )));
             }
             (Some(Ok(next)), None) if dry_run || before.elected == Some(*next) => {
                 return Ok(unchanged(&before, *next, dry_run));

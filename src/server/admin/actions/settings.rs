@@ -153,8 +153,8 @@ async fn locked_out_members(call: &ActionCall, key: &str, value: &str) -> ApiRes
     let remains = |sid: Sid| is_spared(sid) && live.stays(sid) && !live.refused.contains(&sid);
     if cuts_off && !committed(&call.view)?.is_quorum(remains) {
         return Err(ApiError::refused(format!(
-            "nothing was changed, because the members that do not use a certificate of x509:{} would not be a quorum. First give \
-             the others new certificates, or remove them",
+            "nothing was changed, because the members that do not use a certificate of x509:{} would not be a \
+             quorum. First give the members that use it new certificates, or remove them",
             refused.id
         )));
     }
@@ -249,7 +249,8 @@ pub(super) async fn change(
         let doubt = match trust {
             SettingsTrust::Intact | SettingsTrust::LastIntact => "",
             SettingsTrust::Salvaged | SettingsTrust::Lost => {
-                " This server had no current copy: rules, revocations and operators may be missing, so that revoked clients get in again."
+                " This server had no current copy: rules, revocations and operators may be missing, so revoked \
+                 clients may have access again."
             }
         };
         format!("The damaged settings are repaired.{doubt} Check them with `zkd config list`, and replace sessionSecret if it is among them.")
@@ -334,7 +335,7 @@ fn edit_one(all: &mut SharedSettings, (key, value): (&str, Option<&CheckedValue>
     let max = if is_urgent { 3 * TEXT_BYTES_MAX } else { TEXT_BYTES_MAX };
     all.set(key, value);
     if all.text().len() > max {
-        return Err(ApiError::refused(format!("the shared settings may have {max} bytes in all; unset some")));
+        return Err(ApiError::refused(format!("the shared settings are limited to {max} bytes in total; unset some")));
     }
     Ok(())
 }

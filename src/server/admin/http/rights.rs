@@ -50,8 +50,9 @@ const ANONYMOUS: Refusal = (
      of /, or a client certificate. zkd's commands take these with --auth and --cert. admin.backup.allowAnonymous=true disables \
      this check",
 );
-const NO_OPERATOR: &str = "This needs the login of the superuser or of an identity in admin.operators, or zkd's commands as root on this server's host. With \
-    admin.operatorsByRootAcl=true, all permissions on / are enough, as in zkd 0.2.0";
+const NO_OPERATOR: &str = "This needs authentication as the superuser or as an identity in admin.operators, or a zkd \
+    command that is run as root on this server's host. With admin.operatorsByRootAcl=true, all permissions on / are \
+    enough, as in zkd 0.2.0";
 const NOT_CURRENT: Refusal =
     (StatusCode::CONFLICT, "This server has no leader, or is still applying the shared settings. Try again.");
 const NO_CLIENT: Refusal = (

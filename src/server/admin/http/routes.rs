@@ -220,7 +220,7 @@ pub(super) static ROUTES: &[AdminRoute] = &[
         AdoptProtections,
         Post,
         CurrentOperator,
-        Change("settle the protections that it has kept", false),
+        Change("store or discard the security settings that it has kept", false),
         act::kept_protections::adopt
     ),
     action!(ListAccess, Any, Operator, Each, act::access::list),

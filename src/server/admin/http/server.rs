@@ -63,7 +63,10 @@ impl AdminServer {
             let address = port.address()?;
             let host_socket = port.open_host_socket();
             if let Some(error) = host_socket.as_ref().err().filter(|error| error.kind() != ErrorKind::Unsupported) {
-                tracing::warn!(%error, "cannot open the local socket for operators, so root needs a login on this host too");
+                tracing::warn!(
+                    %error,
+                    "cannot open the local socket for operators, so root must authenticate on this host too"
+                );
             }
             port.serve("admin-http", Arc::clone(&handler))?;
             Ok((address, host_socket.ok()))

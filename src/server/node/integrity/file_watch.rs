@@ -181,7 +181,7 @@ impl FileWatcher {
         }
         if is_suspect {
             self.event_loop.inspect(QuorumPeer::accept_tree);
-            tracing::info!("an operator has accepted the tree that had failed its digests");
+            tracing::info!("an operator has accepted the tree that had failed its digest check");
         }
         Ok(())
     }

@@ -174,8 +174,8 @@ impl MemoryWatch {
             self.has_warned_of_watches = true;
             tracing::warn!(
                 percent, bytes = usage.watches, max = usage.watches_max, %client, %session, paths,
-                "the watches are approaching their share of memoryMaxBytes, where clients that leak them get no more; this \
-                 client is the likeliest cause"
+                "the watches are approaching their share of memoryMaxBytes, at which clients that leak watches are \
+                 refused new ones; this client is the likeliest cause"
             );
         }
         Some(Warning::WatchesNearLimit { percent, max: usage.watches_max, client, paths })

@@ -142,8 +142,8 @@ fn check_tree(disk: &RealDisk, fails_digests: bool) -> Result<bool, ServerError>
     let is_suspect = suspect_tree::check_at_start(disk, fails_digests).map_err(ServerError::Snapshot)?;
     if is_suspect {
         tracing::error!(
-            "this tree has failed its digests at a start, so data may be wrong or missing. Unless a quorum of other members \
-             has a sound one, restore a backup, or accept the tree with: touch {}",
+            "this tree failed its digest check at startup, so data may be wrong or missing. Unless a quorum of other \
+             members has an intact tree, restore a backup, or accept the tree with: touch {}",
             disk.snapshot_dir().describe(suspect_tree::ACCEPT_FILE)
         );
     }

@@ -189,8 +189,8 @@ pub(super) fn container_config(variables: &Variables, tag: Tag) -> Result<Contai
     }
     lines.extend(get("ZOO_CFG_EXTRA", "").split_whitespace().map(str::to_owned));
     if asks && setting(&lines.0.join("\n"), "sessionRequireClientSASLAuth").as_deref() != Some("true") {
-        let text =
-            "clients need no login, and zkd sets no ACL on / as Bitnami's image does; on new data, set it yourself";
+        let text = "clients are not required to authenticate and, unlike Bitnami's image, zkd sets no ACL on /; \
+             for a new database, set that ACL yourself";
         warnings.push(text.to_owned());
     }
     let my_id = variables.get("ZOO_SERVER_ID").map(str::to_owned);

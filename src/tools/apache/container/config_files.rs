@@ -54,8 +54,8 @@ pub(super) fn write(
             let users_text = replaced.filter(|text| !is_own_file(&config, text));
             if let Some(key) = logins::dropped_demand(&users_text.unwrap_or_default(), &generated) {
                 bail!(
-                    "{} demands a login with {key}, but it is replaced at every start, so the server is not started; mount it at {} \
-                     instead",
+                    "{} requires authentication with {key}, but it is replaced at every start, so the server is not \
+                     started; mount it at {} instead",
                     config.display(),
                     confluent::TEMPLATE
                 );
@@ -163,7 +163,8 @@ fn check_unused_files(environment: &Environment, config: &Path, text: &str) -> a
         let unused = read_text(Path::new(file)).unwrap_or_default();
         if let Some(key) = logins::dropped_demand(&unused, text) {
             bail!(
-                "{file} demands a login with {key}, but it would have no effect, so the server is not started; {reason}"
+                "{file} requires authentication with {key}, but it would have no effect, so the server is not \
+                 started; {reason}"
             );
         }
         warn(&format!("{file} has no effect; {reason}"));
@@ -186,7 +187,9 @@ fn check_existing(
     }
     let has_members = |text: &str| text.lines().any(|line| line.trim_start().starts_with("server."));
     if has_members(&joined(&settings.lines)) && !has_members(text) && setting(text, "dynamicConfigFile").is_none() {
-        warn(&format!("the servers in the variables have no effect, because {name} already exists; it names none"));
+        warn(&format!(
+            "the servers in the variables have no effect, because {name} already exists; that file lists no servers"
+        ));
     }
     let lines = last_of_each_key(&settings.lines);
     let mut wanted: Vec<&str> = logins::demands(&joined(&lines));

@@ -19,7 +19,9 @@ pub(super) fn check(environment: &Environment) -> anyhow::Result<Vec<String>> {
         }
         let reason = reason(environment, name);
         if demands_login(environment, name, value) {
-            bail!("{name} demands a login, but it would have no effect, so the server is not started; {reason}");
+            bail!(
+                "{name} requires authentication, but it would have no effect, so the server is not started; {reason}"
+            );
         }
         // A tag knows that its image has ignored the variable too. The default tag cannot know which image it replaces.
         if environment.tag == Tag::Default {
@@ -176,7 +178,7 @@ mod tests {
             [PORT, CONFLUENT, ("ZOO_ENABLE_AUTH", "yes")],
             [PORT, CONFLUENT, ("ZOOKEEPER_ENFORCE_AUTH_ENABLED", "true")],
         ] {
-            assert!(refusal(&all).starts_with(&format!("{} demands a login", all[2].0)), "{all:?}");
+            assert!(refusal(&all).starts_with(&format!("{} requires authentication", all[2].0)), "{all:?}");
         }
         assert_eq!(ignored(&[OPEN, ("KAFKA_OPTS", "-Xmx1g")]), ["KAFKA_OPTS"]);
         assert_eq!(ignored(&[PORT, CONFLUENT, ("JVMFLAGS", DEMAND), ("KAFKA_OPTS", DEMAND)]), ["JVMFLAGS"]);

@@ -131,7 +131,8 @@ impl Lineage {
             && news_ms < complete_ms
         {
             Some(format!(
-                "is a copy of it: it has a change from {} that the backups lack, although they are complete until {}",
+                "is a copy of that ensemble: it has a change from {} that the backups lack, although they are \
+                 complete until {}",
                 zoned_time(news_ms),
                 zoned_time(complete_ms)
             ))

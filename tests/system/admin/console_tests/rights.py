@@ -39,7 +39,7 @@ def others_change_nothing(consoles: Consoles, ensemble: Ensemble) -> None:
 def an_invented_login_from_elsewhere_cannot_act(consoles: Consoles, ensemble: Ensemble) -> None:
     """All members are on one machine, so each would accept a request that the console passes on."""
     console = consoles.open(ensemble[1], ALICE, "/sessions", extra_http_headers=FROM_ELSEWHERE)
-    expect(console.main).to_contain_text("This needs the login of the superuser")
+    expect(console.main).to_contain_text("This needs authentication as the superuser")
     for route in "sessions", "trace", "drain":
         for member in ensemble[1], ensemble[2]:
             response, text = request(ensemble[1], "/console/act", act(route, member), console.headers() | FROM_ELSEWHERE)

@@ -24,7 +24,12 @@ impl ConnectionState {
         let all: Identities = self.identities.iter().cloned().chain(new).collect();
         let bytes = all.iter().map(|identity| identity.id.len()).sum();
         if bytes > IDENTITY_BYTES_MAX {
-            log_too_large(database.overload(), "", bytes, "the identities of a connection may have 64 KiB");
+            log_too_large(
+                database.overload(),
+                "",
+                bytes,
+                "the identities of a connection are limited to 64 KiB in total",
+            );
             return false;
         }
         if database.auth().is_locked_out(&all) {

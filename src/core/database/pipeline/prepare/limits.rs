@@ -332,7 +332,11 @@ impl TxnPreparer {
         if self.fits(record) {
             return Ok(());
         }
-        self.log_too_large(path, record.len(), "a txn may have jute.maxbuffer plus jute.maxbuffer.extrasize bytes");
+        self.log_too_large(
+            path,
+            record.len(),
+            "a txn is limited to jute.maxbuffer plus jute.maxbuffer.extrasize bytes",
+        );
         Err(ErrorCode::BAD_ARGUMENTS)
     }
 

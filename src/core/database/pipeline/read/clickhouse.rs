@@ -23,7 +23,8 @@ use crate::wire::proto::{
 /// encoded.
 pub(super) const LIST_BYTES_MAX: usize = 32 << 20;
 /// What the log says about [`LIST_BYTES_MAX`].
-pub(super) const LIST_LIMIT: &str = "ClickHouse's recursive, filtered or detailed lists may have 32 MiB in one request";
+pub(super) const LIST_LIMIT: &str =
+    "ClickHouse's recursive, filtered or detailed lists are limited to 32 MiB per request";
 /// Bytes of an encoded Stat.
 const STAT_BYTES: usize = 68;
 

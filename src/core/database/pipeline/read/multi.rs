@@ -304,7 +304,7 @@ impl<'a> ReadContext<'a> {
             if total > self.response_bytes_max() {
                 return too_large(
                     total,
-                    "the response to a multiRead may have three quarters of unreadAnswersMaxBytes",
+                    "the response to a multiRead is limited to three quarters of unreadAnswersMaxBytes",
                 );
             }
             if encoded.unsliced_work > clickhouse::LIST_BYTES_MAX {

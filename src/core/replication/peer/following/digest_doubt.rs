@@ -79,7 +79,7 @@ pub(super) fn digest_message(peer: &mut PeerState, now: Now, message: DigestMess
         }
         DigestMessage::Outvoted(zxid) => peer.tree_is_outvoted(now, zxid),
         DigestMessage::Suspect(zxid) => {
-            error!(%zxid, "this tree has failed its digests at a start of the leader that has just sent it");
+            error!(%zxid, "the tree that the leader has just sent failed its digest check when that leader started");
             peer.set_tree_suspect(true);
             Ok(())
         }

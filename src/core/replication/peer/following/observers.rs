@@ -283,7 +283,11 @@ impl Observers {
                 // The client may be there after all, if its other connection was an abandoned one that was read late. Then it
                 // has to reconnect, and of all errors only SessionMoved makes it do that.
                 if !self.leader.logs_moved_writes() {
-                    return self.close(peer, link, "it sent a late write of a client that now writes elsewhere");
+                    return self.close(
+                        peer,
+                        link,
+                        "it forwarded a delayed write from a client that has since moved to another server",
+                    );
                 }
                 // The observer waits for a txn, which only the leader can make.
                 LearnerRequest { op: OpCode::ERROR, ..LearnerRequest::failing(request.session, request.cxid) }

@@ -268,7 +268,7 @@ impl Learner {
             return self.ask_for_snapshot(
                 peer,
                 now,
-                "the leader's transactions do not give the digests that they carry",
+                "the leader's transactions produce a tree that does not match their digests",
             );
         }
         if truncation == Truncation::Impossible {

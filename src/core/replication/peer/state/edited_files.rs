@@ -152,9 +152,9 @@ impl PeerState {
         }
         let told = self.members.unheeded.as_ref()?;
         Some(format!(
-            "a server that the server.N entries do not name has told other members, which this server does not take. If the \
-             entries are right, start their servers, and remove this host from the other ensemble. If they are outdated, {} and \
-             restart",
+            "a server that is not in the server.N entries has reported a different membership, which this server \
+             does not adopt. If the entries are right, start their servers, and remove this host from the other \
+             ensemble. If they are outdated, {} and restart",
             edit_advice(&file, told)
         ))
     }
@@ -170,9 +170,10 @@ fn explain_missing_voters(file: &str, membership: &Membership) -> Option<String>
         format!("If they are outdated, {} and restart", edit_advice(file, in_data))
     };
     Some(format!(
-        "the server.N entries leave out a majority of the voters that these data come from, which may have newer writes, so this \
-         server elects no leader without them. To replace running voters, keep a majority of them in each step. If the entries are \
-         right, as for a copy, stop the servers and run `{}` on the one with the newest data. {other_meaning}",
+        "the server.N entries leave out a majority of the voters recorded in this server's data. Those voters may \
+         have newer writes, so this server elects no leader without them. To replace running voters, keep a majority \
+         of them in each step. If the entries are right, as for a copy, stop the servers and run `{}` on the one \
+         with the newest data. {other_meaning}",
         recover_command(file, membership.committed())
     ))
 }

@@ -416,8 +416,8 @@ impl PeerState {
         } else if let Some(in_database) = self.other_members_in_database() {
             warn!(
                 in_database = one_line(in_database),
-                "the server.N entries differ from the members in the database; the entries apply unless one of their servers \
-                 tells newer members, and a majority of both is required until a leader is established"
+                "the server.N entries differ from the members in the database; the entries apply unless one of their \
+                 servers reports a newer membership, and a majority of both is required until a leader is established"
             );
         }
     }

@@ -138,8 +138,8 @@ impl PeerState {
         if !self.config.metrics.repair.is_outvoted.swap(true, Relaxed) {
             error!(
                 %zxid,
-                "a quorum of followers has another tree than this leader, whose tree fits its own log. No tree is replaced. \
-                 Compare the data, and resynchronise the members that have the wrong ones"
+                "a quorum of followers has a different tree from this leader, whose tree matches its own log. No \
+                 tree is replaced. Compare the data, and resynchronise the members that have the wrong data"
             );
         }
         Ok(())

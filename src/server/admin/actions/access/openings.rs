@@ -28,7 +28,7 @@ pub(super) async fn of_member(view: &ServerView) -> Vec<Opening> {
     if hears_strangers(&config.admin)
         && let Some(network) = operators_by_address(view)
     {
-        let reason = format!("takes every caller from {network} for an operator (admin.operators)");
+        let reason = format!("treats every caller from {network} as an operator (admin.operators)");
         add(AccessQuestion::Write, reason.clone());
         add(AccessQuestion::Download, reason);
     }

@@ -73,7 +73,7 @@ pub(super) fn static_steps(change: &MemberChange, current: &Ensemble, live: &Liv
         let start = set_up(new, &entries(&next).into_iter().chain(guard).collect::<Vec<_>>());
         // With TLS, members that still list another host under its ID refuse it.
         let limit = if change.moves_id(current) {
-            " With TLS it may need the restarts first: go on after a minute."
+            " With TLS, it may be unable to join until the other members have restarted, so continue after a minute."
         } else {
             ""
         };
