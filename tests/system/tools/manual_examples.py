@@ -9,7 +9,7 @@ sudo and systemctl are stand-ins. The test fails
   * if a line of the `text` block directly after an example is not in its output, apart from numbers and who leads;
   * if an example is neither run by a part below nor listed in NOT_RUN.
 
---verbose prints each example with its output, to copy it into the manual. Needs root. Takes about 40 seconds.
+--verbose prints each example with its output, to copy it into the manual. Needs root. Takes about a minute.
 """
 import os
 import re
@@ -164,20 +164,83 @@ def certificates(record: Record, lab: Lab) -> None:
     reader.run("membership.md: Remove a server")
 
 
+def run_steps(reader: Reader, heading: str, *numbers: int) -> None:
+    """Runs these examples, counted from 1, of a procedure in incidents.md."""
+    for number in numbers:
+        reader.run("incidents.md: " + heading + (" (%d)" % number if number > 1 else ""))
+
+
+def is_admitted(reader: Reader, certificate: str, command: str = "config list") -> bool:
+    """Whether a command works with this certificate. It trusts the servers' present CA, so only they can refuse."""
+    options = f"--server zk1:2181,zk2:2181,zk3:2181 --cacert zkd-ensemble/clients/admin/ca.pem --cert {certificate}"
+    return reader.host.sh(f"zkd {command} {options} &>/dev/null && echo admitted || true") == "admitted\n"
+
+
+def assert_keeps_session(client: "subprocess.Popen[str]", path: str) -> None:
+    """`path` is an ephemeral znode of this client."""
+    output, _ = client.communicate("stat %s\n" % path)
+    assert "ephemeralOwner" in output, output
+
+
+def assert_all_restarted(lab: Lab) -> None:
+    """A loop that stops at a failure exits with status 0, so this looks for what it does on its last host."""
+    assert "superDigest" not in lab["zk3"].sh("cat " + CONFIG)
+
+
 def lost_directory(record: Record, lab: Lab) -> None:
-    desk, member = start_with_init(record, lab), Reader(record, lab["zk1"])
-    desk.sh("zkd cli create /app kept")
-    member.run("certificates.md: If you lose the directory")
-    desk.sh("mv zkd-ensemble stolen; sed -i s/zkd-ensemble/stolen/ stolen/clients/admin/client.cfg")
-    stolen = "ZKD_CLIENT_CONFIGURATION=stolen/clients/admin/client.cfg zkd config list &>/dev/null && echo admitted || echo refused"
-    assert desk.sh(stolen) == "refused\n"
-    for step in ("", " (2)", " (3)"):
-        desk.run("certificates.md: Change the CAs" + step)
-    member.run("certificates.md: If you lose the directory (2)")
-    desk.run("certificates.md: Change the CAs (4)")
+    start_with_init(record, lab).sh("zkd cli create /app kept; mv zkd-ensemble old")
+    desk, heading = Reader(record, lab["desk"]), "The certificate directory is lost or stolen"
+    run_steps(desk, heading, 1, 2, 3, 4)
+    old_operators = ("old/clients/admin/client.pem", "old/zk1/server.pem")
+    assert all(is_admitted(desk, certificate) for certificate in old_operators)
+    client = connect_client(desk, "zk1:2181,zk2:2181,zk3:2181", "create -e /owned")
+    run_steps(desk, heading, 5, 6, 7)
+    assert_all_restarted(lab)
+    assert not any(is_admitted(desk, certificate) for certificate in old_operators)
+    assert is_admitted(desk, "zkd-ensemble/clients/kafka/client.pem", "export /app")
+    assert_keeps_session(client, "/owned")
     assert desk.sh("zkd cli -quiet get /app") == "kept\n"
-    desk.sh("cat zkd-new/clients/admin/ca.pem >>stolen/clients/admin/ca.pem")
-    assert desk.sh(stolen) == "refused\n"
+
+
+def stolen_keys(record: Record, lab: Lab) -> None:
+    start_with_init(record, lab).sh("zkd cli create /app kept; zkd cert client ann --superuser; zkd app add kafka --path /app")
+    desk, heading = Reader(record, lab["desk"]), "A member's or an operator's key is stolen"
+
+    def assert_revokes(file: str, procedure: str, number: int, command: str = "config list") -> None:
+        desk.sh("cp zkd-ensemble/%s old.pem" % file)
+        assert is_admitted(desk, "old.pem", command)
+        run_steps(desk, procedure, number)
+        assert not is_admitted(desk, "old.pem", command)
+        assert is_admitted(desk, "zkd-ensemble/" + file, command)
+
+    assert_revokes("clients/kafka/client.pem", "An application's key is stolen", 1, "export /app")
+    run_steps(desk, heading, 1)
+    assert_revokes("clients/ann/client.pem", heading, 2)
+    assert_revokes("zk2/server.pem", heading, 3)
+
+    desk.sh("cp zkd-ensemble/zk2/server.pem old.pem")
+    lose_disks(lab, "zk2")
+    wait_until(lambda: "Writable" in desk.sh("zkd status || true"), "the other members should have a leader")
+    run_steps(desk, heading, 4, 5)
+    assert not is_admitted(desk, "old.pem")
+
+    client = connect_client(desk, "zk1:2181,zk2:2181,zk3:2181", "create -e /owned")
+    run_steps(desk, heading, 6, 7)
+    assert_all_restarted(lab)
+    assert_keeps_session(client, "/owned")
+
+
+def expired_certificates(record: Record, lab: Lab) -> None:
+    reader = start_with_init(record, lab)
+    reader.sh("zkd cli create /app kept; zkd cert renew --valid-for 1s")
+    for name in MEMBERS:
+        reader.sh(f"ssh {name} 'cat >/etc/zookeeper/conf/server.pem' <zkd-ensemble/{name}/server.pem")
+    wait_until(lambda: not is_admitted(reader, "zkd-ensemble/clients/admin/client.pem"), "the certificates should expire")
+    for name in MEMBERS:
+        lab[name].sh("systemctl restart zkd")
+    desk = Reader(record, lab["desk"])
+    run_steps(desk, "Certificates have expired", 1)
+    assert desk.sh("zkd cli -quiet get /app") == "kept\n"
 
 
 def staging(record: Record, lab: Lab) -> None:
@@ -204,7 +267,7 @@ def applications(record: Record, lab: Lab) -> None:
     for heading in ("Change a setting for the whole ensemble", "Read a setting", "Change the superuser's password"):
         reader.run("shared-settings.md: " + heading)
     reader.sh("zkd config set maxCnxns=1")
-    Reader(record, lab["zk1"]).run("shared-settings.md: If you are locked out")
+    Reader(record, lab["zk1"]).run("incidents.md: You are locked out")
 
 
 def own_ca(record: Record, lab: Lab) -> None:
@@ -357,8 +420,8 @@ def migration(record: Record, lab: Lab) -> None:
 
 
 # The longest come first.
-PARTS = (lost_directory, migration, operations, applications, recovery_after_init, certificates, tutorial, backups, clients_and_limits,
-         membership, staging, own_ca, recovery, encrypted_backups, one_host)
+PARTS = (lost_directory, stolen_keys, migration, operations, applications, recovery_after_init, certificates, tutorial, backups,
+         clients_and_limits, expired_certificates, membership, staging, own_ca, recovery, encrypted_backups, one_host)
 # The parts mostly wait.
 PARTS_AT_ONCE = 3
 
