@@ -93,7 +93,7 @@ def measure_all(options, record):
 
 def parse_options(doc):
     parser = argparse.ArgumentParser(description=doc, formatter_class=argparse.RawDescriptionHelpFormatter)
-    default = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "dist" / "zkd"
+    default = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release-lto" / "zkd"
     parser.add_argument("--publish", action="store_true",
                         help=f"measure the published rows, and write them into {publish.PAGE}, {publish.README} and {publish.CHART}")
     parser.add_argument("--results", metavar="DIRECTORY",
@@ -150,7 +150,7 @@ def parse_options(doc):
         parser.error(f"unknown rows or groups: {', '.join(unknown)}; --list shows the names")
     options.zkd = str(Path(options.zkd).resolve())
     if options.table is None and not Path(options.zkd).exists():
-        parser.error(f"{options.zkd} does not exist; run `cargo build --profile dist`, or pass another binary with --zkd")
+        parser.error(f"{options.zkd} does not exist; run `cargo build --profile release-lto`, or pass another binary with --zkd")
     options.baseline = options.baseline and str(Path(options.baseline).resolve())
     options.java_options = shlex.split(options.java_options)
     options.bench = shlex.split(options.bench) if options.bench else [options.zkd, "bench"]
