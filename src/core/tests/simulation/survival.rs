@@ -124,6 +124,9 @@ impl World {
         if survivors.iter().any(|node| self.awaits_newer_members(*node, survivors)) {
             return false;
         }
+        if survivors.iter().any(|node| self.cannot_learn_of_added_voter(*node, survivors)) {
+            return false;
+        }
         let mut configurations = self.configurations_of(survivors.iter().copied());
         if self.plan.reconfigures {
             configurations.push(self.invariants.members.in_force.clone());
@@ -153,6 +156,21 @@ impl World {
         let in_data = members.earlier().iter().map(Ensemble::version).max().unwrap_or(0);
         let is_newer = |other: usize| self.servers[other].members.committed().version() >= in_data;
         !members.can_reach_earlier_quorums() && !named.any(|other| survivors.contains(&other) && is_newer(other))
+    }
+
+    /// Whether a server with the old lines requires the vote of a survivor whose address no survivor can tell it. That one may have
+    /// the newest history, and then it is not viable (docs/internals/replication.md).
+    fn cannot_learn_of_added_voter(&self, node: usize, survivors: &BTreeSet<usize>) -> bool {
+        let Some(lines) = &self.plan.new_lines else { return false };
+        let Some(members) = &self.invariants.role_status[node].membership else { return false };
+        if self.servers[node].process.is_none() || members.committed() == lines {
+            return false;
+        }
+        let is_unknown = |other: &usize| members.may_lead(sid(*other)) && !members.is_electable(sid(*other));
+        let can_tell = |other: &usize| {
+            members.committed().is_voter(sid(*other)) && self.servers[*other].members.committed() == lines
+        };
+        survivors.iter().any(is_unknown) && !survivors.iter().any(can_tell)
     }
 
     /// What a running server requires, if its files may lack a reconfiguration that is in its log.

@@ -173,7 +173,7 @@ impl LeaderSearch {
         } else {
             match self.own {
                 OwnHistory::Lost => Vote::new(context.me.0, self.own.reported(), context.round),
-                OwnHistory::Replaceable | OwnHistory::Known(_) => self.vote(context, now, membership),
+                OwnHistory::Replaceable | OwnHistory::Known(_) => self.vote(context, now, quorums),
             }
         };
         if self.sent != Some(vote) {
@@ -253,10 +253,26 @@ impl LeaderSearch {
         stands.then_some(Candidate { history, sid: context.me })
     }
 
+    /// Whether a quorum of Apache servers has decided for this server. They report that only when they are asked, which may be
+    /// after this one has withdrawn. A zkd server gives up its decision when it hears of the withdrawal.
+    fn is_elected_by_apache(&self, context: &Context, quorums: Quorums<'_>) -> bool {
+        let OwnHistory::Known(history) = self.own else { return false };
+        let own = Candidate { history, sid: context.me };
+        let follows = |heard: &Heard| heard.state == PeerState::Following && heard.vote.candidate() == Some(own);
+        let is_apache = |sid| context.features.get(&sid).is_some_and(|features| !features.is_zkd());
+        quorums.is_quorum(|sid| sid == context.me || (is_apache(sid) && self.heard.get(&sid).is_some_and(follows)))
+    }
+
     /// E3: the best candidate that a voter names in the highest round.
-    fn vote(&mut self, context: &mut Context, now: Now, membership: &Membership) -> Vote {
+    fn vote(&mut self, context: &mut Context, now: Now, quorums: Quorums<'_>) -> Vote {
+        let membership = quorums.membership();
         let voting = || self.heard.iter().filter(|(sid, heard)| heard.is_voting() && membership.is_voter(**sid));
-        self.candidacy.update(now, self.participants(context.me, membership), context);
+        let participants = self.participants(context.me, membership);
+        if self.candidacy.is_withdrawn && self.is_elected_by_apache(context, quorums) {
+            self.candidacy = Candidacy::new(now, participants, context);
+        } else {
+            self.candidacy.update(now, participants, context);
+        }
         let own = self.own_candidate(context, membership);
         let is_acceptable = |candidate: &Candidate, round: i64| {
             let stands = if candidate.sid == context.me {

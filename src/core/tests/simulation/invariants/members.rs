@@ -2,6 +2,8 @@
 //! quorum of the new members (zab.md 11; Shraer, Reed, Malkhi, Junqueira: "Dynamic Reconfiguration of Primary/Backup
 //! Clusters", USENIX ATC 2012, section 3).
 
+use std::collections::BTreeSet;
+
 use zkd_core::replication::zab::{Ensemble, reconfiguration};
 use zkd_core::wire::ids::Zxid;
 
@@ -13,13 +15,15 @@ pub(crate) struct Members {
     pub(crate) in_force: Ensemble,
     /// A server has lost a saved configuration, as if its files were not writable. Its older ones may then apply again.
     pub(crate) are_files_outdated: bool,
+    /// The versions that a server has stored as committed.
+    pub(super) stored_versions: BTreeSet<i64>,
     /// Operators change the server lines on one server after the other, so that each leader counts its own members.
     by_lines: bool,
 }
 
 impl Members {
     pub(super) fn new(begin: Ensemble, by_lines: bool) -> Self {
-        Self { in_force: begin, are_files_outdated: false, by_lines }
+        Self { in_force: begin, are_files_outdated: false, stored_versions: BTreeSet::new(), by_lines }
     }
 
     /// The new members, if the txn is a reconfiguration.

@@ -326,7 +326,9 @@ impl Invariants {
         }
         // A leader with outdated files begins its epoch with their members. Its history still needs the quorums before them.
         let logged = self.durability.logged[node];
-        let begins_epoch = members.version() > self.members.in_force.version() && logged < members.zxid();
+        // Others learn those members later, even from a vote, while their logs are still of an older epoch.
+        let is_first = self.members.stored_versions.insert(members.version());
+        let begins_epoch = is_first && members.version() > self.members.in_force.version() && logged < members.zxid();
         if self.members.are_files_outdated && begins_epoch {
             self.commits(node, logged);
             if !self.members.in_force.same_members(members) {

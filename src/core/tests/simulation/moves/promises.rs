@@ -1,4 +1,4 @@
-//! The promises of docs/operator-guide/membership.md, "Edited files and copied data", as invariants. None asks the servers what is right.
+//! The promises of docs/reference/edited-files.md, as invariants. None asks the servers what is right.
 
 use std::collections::{BTreeMap, BTreeSet};
 
