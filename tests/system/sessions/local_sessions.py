@@ -20,6 +20,7 @@ from support.waiting import wait_until
 # A session's timeout is at least two ticks.
 SETTINGS = {"tickTime": "500", "localSessionsEnabled": "true"}
 SHORT_TIMEOUT_MS = 1000
+MARKER = "/marker"
 
 
 class Transcript:
@@ -29,14 +30,17 @@ class Transcript:
         self.logs_claims = logs_claims
         self.leader = ensemble.wait_for_roles()
         self.follower, self.other_follower = ensemble.followers()
-        # Its session is global or local like the others, but it changes nothing.
+        # Its session is global or local like the others.
         self.observer = self.leader.connect()
+        self.observer.create(MARKER, b"")
         self.lines = []
 
     def last_zxid(self):
-        self.observer.sync()
-        self.observer.get("/")
-        return self.observer.zxid
+        """The last zxid, less those that this function has used. It writes, because a sync at an Apache leader does not wait for
+        a commit that a follower has applied already."""
+        self.observer.set(MARKER, b"")
+        stat = self.observer.get(MARKER)[1]
+        return stat["mzxid"] - stat["version"]
 
     def step(self, title, action, claims=False):
         """Does it, and notes how it has ended and how many zxids it has used."""
