@@ -16,6 +16,8 @@ BEGIN, END = "<!-- start of the output of scripts/bench --publish -->", "<!-- en
 REGION = re.compile(f"{re.escape(BEGIN)}.*?{re.escape(END)}", re.S)
 # The chart always has this many of the table's smallest advantages.
 SMALLEST = 4
+# A factor says nothing if one server's rounds differ this much.
+SPREAD_MAX = 10
 TEXT_WIDTH = 125
 LARGER_UNITS = {"µs": "ms", "ms": "s"}
 
@@ -68,7 +70,15 @@ def value(record: Record, line: Line, kind: str) -> float | None:
     return statistics.median(found) if found else None
 
 
+def is_unsteady(record: Record, line: Line) -> bool:
+    """Whether the rounds of zkd or of Apache differ tenfold."""
+    rounds = (values(record, line, kind) for kind in ("zkd", APACHE))
+    return any(max(found) >= SPREAD_MAX * min(found) for found in rounds if found)
+
+
 def advantage(record: Record, line: Line) -> float | None:
+    if is_unsteady(record, line):
+        return None
     return table.advantage(value(record, line, "zkd"), value(record, line, APACHE), line.figure)
 
 

@@ -43,12 +43,12 @@ SESSION = "connect, create an ephemeral, close"
 SECTIONS = {
     "One server": lines(
         "One server",
-        ("get", RATE, "get, 64 × 1, throughput", CHART),
+        ("get", RATE, "get, 64 × 1, throughput", CHART, HEADLINE),
         ("get", CPU, "get, 64 × 1, CPU"),
         ("get", P99, "get, 64 × 1, p99"),
         ("get-deep", RATE, "get, 16 × 32, throughput", CHART),
         ("get-deep", CPU, "get, 16 × 32, CPU"),
-        ("set", RATE, "set, 64 × 1, throughput", CHART),
+        ("set", RATE, "set, 64 × 1, throughput", CHART, HEADLINE),
         ("set", CPU, "set, 64 × 1, CPU"),
         ("set-deep", RATE, "set, 16 × 32, throughput", CHART),
         ("set-deep", CPU, "set, 16 × 32, CPU"),
@@ -72,7 +72,7 @@ SECTIONS = {
     ),
     "One server with four client threads, as on a host with eight cores": lines(
         "Four client threads",
-        ("threads-get", RATE, "get, 64 × 1, throughput", HEADLINE),
+        ("threads-get", RATE, "get, 64 × 1, throughput"),
         ("threads-set", RATE, "set, 64 × 1, throughput"),
         ("threads-set", CPU, "set, 64 × 1, CPU"),
         ("threads-set", P99, "set, 64 × 1, p99"),
