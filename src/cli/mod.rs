@@ -58,7 +58,7 @@ enum Tool {
     Cert(cert::CertArgs),
     /// Give applications subtrees of their own, list them, and lock them out.
     App(app::AppArgs),
-    /// Say whether anybody can get in without a login, and list the operators, applications, revocations and connected certificates.
+    /// Show whether access without authentication is possible, and list the operators, applications, revocations and connected certificates.
     Access(access::AccessArgs),
     /// Show the ensemble's members and health.
     Status(status::StatusArgs),

@@ -59,7 +59,7 @@ enum CertCommand {
         after_help = "Examples:\n  zkd cert renew\n  zkd cert renew zk1 --alt-name 10.0.0.1\n  zkd cert renew --ca"
     )]
     Renew(CertRenewArgs),
-    /// Lock a client out: refuse all certificates that it has got so far, and close its connections.
+    /// Lock a client out: revoke all certificates issued to it so far, and close its connections.
     ///
     /// `zkd cert renew NAME` then gives it a valid one. To replace a key without an outage, renew first, deploy, and use --older.
     Revoke(Box<RevokeArgs>),
@@ -266,7 +266,9 @@ fn add_server(mut ensemble: EnsembleDirectory, args: &CertServerArgs) -> anyhow:
         steps.install(&inventory, &ids, &root);
     } else {
         steps.install(&inventory, &ids, &root);
-        steps.add("Add it to the ensemble. The members may refuse it until then:", join_commands);
+        let title = "Add it to the ensemble; the members may refuse it until then. If it takes the place of another server, \
+                     use `replace OLD_ID` instead of `add`:";
+        steps.add(title, join_commands);
     }
     Ok(format!(
         "{written}\n{}\nThen add {} to the clients' connection strings.\n",

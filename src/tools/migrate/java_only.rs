@@ -22,7 +22,7 @@ const SECURITY_OPTIONS: [&str; 7] = [
     "-Djdk.net.hosts.file",
     "-DsocksProxyHost",
 ];
-const METRICS: &str = "use zkd's own metrics instead (docs/operator-guide/migration.md lists them by their JMX names)";
+const METRICS: &str = "use zkd's own metrics instead (docs/reference/jmx.md lists them by their JMX names)";
 const LOGS: &str = "zkd writes its log and its audit log to standard error; adapt whatever collects the files";
 
 /// Looks at the server's options and variables, and at the files beside `config`.

@@ -50,7 +50,7 @@ impl Takeover<'_> {
             if let Some(mode) = unit.value("KillMode").filter(|_| unit.value("ExecStop").is_none())
                 && (mode == "none" || mode == "process" && is_wrapped)
             {
-                return Err(format!("{name} has KillMode={mode}, so Apache would outlast it"));
+                return Err(format!("{name} has KillMode={mode}, so stopping it would not stop Apache"));
             }
             // Only the processes show what else a script starts.
             let is_plain = |word: &String| word == DEBIAN_SCRIPT || !word.contains(' ') && names_start(word);

@@ -109,7 +109,7 @@ fn assess(members: &[Member], is_complete: bool) -> Assessment {
             (Level::Failed, "Writes are blocked until there is free disk space.")
         }
         (Some(info), _) | (None, Some(info)) if info.hangs.is_some() => {
-            (Level::Unknown, "Cannot tell whether writes are possible: the server that orders them hangs.")
+            (Level::Unknown, "Cannot tell whether writes are possible: the leader or standalone server hangs.")
         }
         (Some(_), _) if problems.is_empty() => (Level::Healthy, "Healthy: this is a standalone server."),
         (Some(_), _) => (Level::Degraded, ""),

@@ -31,7 +31,7 @@ pub(super) fn afterwards(change: &MemberChange, before: &Ensemble, live: &Livene
         steps.push(if live.is_running(Sid(id)) {
             format!(
                 "Stop server {id} on {host}. Its clients move to another server in their connection string, and keep their \
-                 sessions. They move earlier if the members refuse its certificate, now that it is not one of them."
+                 sessions. They may have moved already, if the members now refuse its certificate."
             )
         } else {
             format!("Make sure that the old server {id} on {host} is not started again.")
