@@ -11,7 +11,7 @@ use regex_lite::{Captures, Regex};
 use crate::texts::texts;
 use crate::{complain, is_in_program, root};
 
-const PAGES: [&str; 2] = ["docs/reference/log-messages.md", "docs/operator-guide/backup.md"];
+const PAGES: [&str; 2] = ["docs/reference/log-messages.md", "docs/reference/backups.md"];
 /// Stands for a value, in messages and in quotes.
 const VALUE: &str = "…";
 /// A quote with fewer words fits too many messages, unless it is the whole message.

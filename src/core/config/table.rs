@@ -414,7 +414,7 @@ settings! {
     /// SASL settings, and the credentials from the JAAS configuration (CF-22, CF-71, CF-73, CF-75, CF-76).
     struct SaslConfig {
         in "sasl"
-        /// [Path or `file:` URL](../operator-guide/kerberos.md#how-zkd-reads-keytabs-and-the-jaas-configuration) of the JAAS configuration.
+        /// [Path or `file:` URL](kerberos-support.md#how-zkd-reads-keytabs-and-the-jaas-configuration) of the JAAS configuration.
         file: Option<PathBuf> = optional(sasl::JAAS_FILE, "", sasl::java_file).apache(BareProperty).reloadable();
         /// JAAS section used to authenticate clients.
         section: String = key("sasl.serverconfig", "Server", sasl::section_name).reloadable();

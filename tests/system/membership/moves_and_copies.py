@@ -2,7 +2,7 @@
 
 Each row of TABLE runs without reconfigEnabled, with it, and after a reconfiguration that has replaced server 3 by server 4.
 The table has Apache's result beside zkd's; --apache checks that column on Apache 3.9. For zkd, every cell also checks these
-promises of docs/operator-guide/membership.md, "Edited files and copied data":
+promises of docs/reference/edited-files.md:
 
 1. The files still have the entries that the operator has installed.
 2. Nobody connects to an address that is no longer in the files, and /zookeeper/config shows the members in effect.
