@@ -313,6 +313,19 @@ impl PeerState {
         self.provenance.state == HistoryState::Replaceable
     }
 
+    fn how_to_keep_one_history(&self) -> &'static str {
+        if self.members().may_lead(self.me()) {
+            "To keep this server's data, stop the other servers, move their version-2 directories away, and start them again; \
+             they will copy this server's data. To keep their data, do the same on this server instead. If an emptied server is \
+             needed for the quorum and has bootstrapOnce=true, also create an empty file named initialize in its dataDir"
+        } else {
+            // Emptied voters would elect an empty leader.
+            "It cannot lead in the active configuration, so to keep its data, stop all servers and run `zkd recover` here, with \
+             a --member for each member that the ensemble should have. To keep the others' data, stop this server, move its \
+             version-2 directories away, and start it again"
+        }
+    }
+
     /// D4: refuses a leader, and tells the operator, who has to decide which data to keep.
     pub(crate) fn refuse_leader(&mut self, leader: Sid) -> Leave {
         let avoid_for = self.avoid_time() * self.provenance.refusals.factor(AVOID_FACTOR_MAX);
@@ -322,10 +335,9 @@ impl PeerState {
             committed = %self.provenance.known_committed,
             last = %self.last_in_files(),
             "server {} was elected, and its database lacks committed transactions that this server has. The histories \
-             have diverged (split brain). This server keeps its files and does not follow. To keep this server's data, stop \
-             the other servers, move their version-2 directories away, and start them again; they will copy this server's \
-             data. To keep their data, do the same on this server instead",
-            leader.0
+             have diverged (split brain). This server keeps its files and does not follow. {}",
+            leader.0,
+            self.how_to_keep_one_history()
         );
         Leave::avoiding(
             leader,
