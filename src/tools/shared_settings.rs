@@ -90,7 +90,7 @@ enum SettingsCommand {
         #[command(flatten)]
         change: SettingsChangeArgs,
     },
-    /// Store the protections that members have kept from before a restore or repair, and that the ensemble lacks.
+    /// Store the security settings that members have kept from before a restore or repair, and that the ensemble lacks.
     ///
     /// zkd status says when this is needed. Without a KEY, it stores only revocations and rules that refuse more, and lists the
     /// remaining differences.
