@@ -92,9 +92,37 @@ pub(super) fn warn_of_left_out<'a>(members: &Ensemble, earlier: impl Iterator<It
     )
 }
 
+/// Names the members whose entries have no client port, although other entries have one. Their zoo.cfg may have none either: a
+/// server that has learned that it was removed has lost the entry with its port.
+pub(super) fn warn_of_missing_ports<'a>(members: &'a Ensemble, earlier: impl Iterator<Item = &'a Ensemble>) -> String {
+    let has_port = |server: &ServerSpec| server.client.is_some() || server.secure_client.is_some();
+    let mut entries = earlier.chain([members]).flat_map(Ensemble::servers);
+    let entries_have_ports = entries.any(|(_, server)| has_port(server));
+    let without_port = members.servers().filter(|(_, server)| !has_port(server));
+    let ids: Vec<_> = without_port.map(|(sid, _)| format!("server {}", sid.0)).collect();
+    if !entries_have_ports || ids.is_empty() {
+        return String::new();
+    }
+    format!(
+        "warning: no client port is known for {}. Unless its zoo.cfg has clientPort or secureClientPort, such a server serves no \
+         clients; append the port to its --member, as in ;2181\n",
+        ids.join(", ")
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn members_without_a_client_port_are_named_if_entries_have_ports() {
+        let of = |entries: &str| parse_members(&[entries.into()]).unwrap().unwrap();
+        let split_off = of("1=a:1:2;2181");
+        let warning = warn_of_missing_ports(&of("2=b:1:2,3=c:1:2"), [&split_off].into_iter());
+        assert!(warning.starts_with("warning: no client port is known for server 2, server 3. "), "{warning}");
+        assert_eq!(warn_of_missing_ports(&of("2=b:1:2;2181"), [&split_off].into_iter()), "");
+        assert_eq!(warn_of_missing_ports(&of("2=b:1:2"), [&of("1=a:1:2")].into_iter()), "");
+    }
 
     #[test]
     fn voters_that_are_left_out_are_named() {

@@ -36,7 +36,9 @@ use zkd_server::node::read_committed_zxid;
 use zkd_server::process::keep_files_private;
 
 use self::backup::{LatestBackup, load_latest};
-use self::members::{describe, parse_members, recovered_members, refuse_secure_port, warn_of_left_out};
+use self::members::{
+    describe, parse_members, recovered_members, refuse_secure_port, warn_of_left_out, warn_of_missing_ports,
+};
 use super::backup::key_args::IdentityArgs;
 use super::backup::store::Location;
 use super::restore::{
@@ -274,7 +276,11 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         print_text(&describe(members, in_data.as_ref()));
         // Static members are in no snapshot, and the files may have been edited already.
         let recorded = EnsembleRecord::load(&disk)?.unwrap_or_default().configurations;
-        print_text(&warn_of_left_out(members, configured.chain(&in_data).chain(recorded.last())));
+        let earlier = configured.chain(&in_data).chain(recorded.last());
+        print_text(&warn_of_left_out(members, earlier.clone()));
+        if !args.members.is_empty() {
+            print_text(&warn_of_missing_ports(members, earlier));
+        }
     }
     let mut found = NewestProtections::default();
     found.read_source(source, &database);
