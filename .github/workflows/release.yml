@@ -1,5 +1,5 @@
 # For a tag such as v0.2.0: runs the tests, and builds and tests the packages. If all have passed, it attests the packages and attaches
-# them to a draft release. Nothing is public until a maintainer publishes that draft, which starts publish.yml.
+# them to a draft release. No file is published until a maintainer publishes that draft, which starts publish.yml.
 name: Release
 
 on:
@@ -36,7 +36,7 @@ jobs:
       - run: scripts/install-release-tools --arm64
       - run: scripts/release --machine x86_64 --machine aarch64
       - run: scripts/test-peers --zkd target/static/zkd packages
-      # The group above skips this test on a host that cannot run containers. Here it fails there.
+      # The group above skips this test if the host cannot run containers. This run fails instead.
       - run: tests/system/run deployment/compose.py --zkd target/static/zkd
       - run: scripts/test-arm64 --zkd target/static/aarch64/zkd
       - run: scripts/build-manual
