@@ -1,7 +1,6 @@
 //! The commands that `zkd recover` prints for the other members.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output};
 
@@ -43,9 +42,11 @@ fn stand_ins() -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a directory");
     let ssh = r#"echo "ssh $1"; exec sh -c "$(echo "$2" | sed "s|$HERE|$THERE|g")""#;
     for (name, script) in [("sudo", r#"exec "$@""#), ("systemctl", r#"echo "$*""#), ("ssh", ssh)] {
-        let file = folder.path().join(name);
-        fs::write(&file, format!("#!/bin/sh\n{script}\n")).expect("written");
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).expect("executable");
+        // Another process writes the file. If this one did, a child of another test could inherit it while it is open for
+        // writing, and Linux refuses to run such a file.
+        let mut writer = Command::new("sh");
+        writer.args(["-c", r#"printf '#!/bin/sh\n%s\n' "$1" > "$2" && chmod 755 "$2""#, "sh", script]);
+        assert!(writer.arg(folder.path().join(name)).status().expect("runs").success());
     }
     std::os::unix::fs::symlink(Path::new(binary()), folder.path().join("zkd")).expect("linked");
     folder

@@ -441,9 +441,8 @@ def check_secure_port(installation):
         installation.run("stop secure.cfg")
 
 
-def run_all(make_installation, zkd, scripts):
+def run_all(installation):
     """Runs every part in one installation; returns {step: result}."""
-    installation = make_installation(zkd, scripts)
     try:
         with concurrent.futures.ThreadPoolExecutor() as pool:
             background = [pool.submit(part, installation) for part in (clean_up, run_other_server)]
@@ -465,8 +464,11 @@ def main():
     parser.add_argument("--scripts", default=DEBIAN_SCRIPTS, metavar="DIR", help="Apache's scripts (default: %(default)s)")
     args = parser.parse_args()
     zkd = os.path.abspath(args.zkd)
+    # The scripts are copied before any thread starts a process. That would inherit a script that is open for writing, and
+    # Linux refuses to run such a file.
+    installations = [kind(zkd, args.scripts) for kind in (ZkdInstallation, ApacheInstallation)]
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        runs = [pool.submit(run_all, kind, zkd, args.scripts) for kind in (ZkdInstallation, ApacheInstallation)]
+        runs = [pool.submit(run_all, installation) for installation in installations]
         ours, apaches = (run.result() for run in runs)
     # Debian has no zkServer-initialize.sh to compare with.
     steps = [step for step in ours if step in apaches or not step.startswith("initialize")]
