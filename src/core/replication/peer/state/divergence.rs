@@ -315,9 +315,11 @@ impl PeerState {
 
     fn how_to_keep_one_history(&self) -> &'static str {
         if self.members().may_lead(self.me()) {
-            "To keep this server's data, stop the other servers, move their version-2 directories away, and start them again; \
-             they will copy this server's data. To keep their data, do the same on this server instead. If an emptied server is \
-             needed for the quorum and has bootstrapOnce=true, also create an empty file named initialize in its dataDir"
+            // A quorum of emptied servers could elect an empty leader.
+            "To keep this server's data, stop the other servers and move their version-2 directories away. Start only as many \
+             as this server needs for a quorum, and the rest when it is the leader; they will copy this server's data. If one \
+             that is needed has bootstrapOnce=true, first create an empty file named initialize in its dataDir. To keep their \
+             data, stop this server, move its version-2 directories away, and start it again"
         } else {
             // Emptied voters would elect an empty leader.
             "It cannot lead in the active configuration, so to keep its data, stop all servers and run `zkd recover` here, with \
