@@ -180,6 +180,14 @@ impl Member {
     pub fn serves(&self) -> bool {
         self.info.as_ref().is_some_and(|info| info.serves)
     }
+
+    /// Whether it has answered that it has no port for clients, with or without TLS.
+    fn lacks_client_port(&self) -> bool {
+        // A server that is still starting may not know its port yet.
+        let info = self.info.as_ref().filter(|info| info.role.has_quorum());
+        let ports = info.and_then(|info| info.ports.as_ref());
+        ports.is_some_and(|ports| ports.client.is_none() && ports.secure_client.is_none())
+    }
 }
 
 /// What can be concluded from a missing response.

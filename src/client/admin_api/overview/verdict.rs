@@ -111,6 +111,10 @@ fn assess(members: &[Member], is_complete: bool) -> Assessment {
         (Some(info), _) | (None, Some(info)) if info.hangs.is_some() => {
             (Level::Unknown, "Cannot tell whether writes are possible: the leader or standalone server hangs.")
         }
+        (None, Some(_)) if members.iter().all(Member::lacks_client_port) => (
+            Level::Failed,
+            "No member has a client port, so no client can connect. Set clientPort or secureClientPort, and restart the members.",
+        ),
         (Some(_), _) if problems.is_empty() => (Level::Healthy, "Healthy: this is a standalone server."),
         (Some(_), _) => (Level::Degraded, ""),
         (None, None) => without_leader(members, is_complete),
@@ -172,6 +176,10 @@ fn notices(members: &[Member]) -> Vec<Finding> {
         let mut say = |subject, text: &str| notices.push(Finding::of_member(member, subject, Severity::Notice, text));
         if let Some(id) = leader.and_then(|leader| other_ensemble(info, leader)) {
             say(Subject::Data, &format!("has the data of another ensemble, {id}"));
+        }
+        // It may be meant only to vote.
+        if member.lacks_client_port() && !members.iter().all(Member::lacks_client_port) {
+            say(Subject::Service, "has no client port");
         }
         for notice in info.notices.iter().filter(|notice| !endangers_restart(notice)) {
             say(Subject::of_warning(notice), notice);
@@ -357,6 +365,7 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::MemberPorts;
     use super::*;
 
     fn judge(members: &[Member], is_complete: bool) -> Verdict {
@@ -439,6 +448,24 @@ mod tests {
         let mut members = ensemble(["follower", "leader", "follower"]);
         members[1].info.as_mut().unwrap().serves = false;
         assert_eq!(judge(&members, true).level, Level::Healthy);
+    }
+
+    #[test]
+    fn one_client_port_of_either_kind_is_needed() {
+        let judge_ports = |ports: [Option<MemberPorts>; 3]| {
+            let mut members = ensemble(["follower", "leader", "follower"]);
+            for (member, ports) in members.iter_mut().zip(ports) {
+                member.info.as_mut().unwrap().ports = ports;
+            }
+            judge_named(&members, &[])
+        };
+        let none = || Some(MemberPorts::default());
+        let plain = Some(MemberPorts { client: Some("a:2181".into()), ..MemberPorts::default() });
+        let secure = Some(MemberPorts { secure_client: Some("b:2281".into()), ..MemberPorts::default() });
+        let text = "Healthy: all members are up. Server 3 has no client port.".to_owned();
+        assert_eq!(judge_ports([plain, secure, none()]), Verdict { level: Level::Healthy, text });
+        assert_eq!(judge_ports([none(), none(), none()]).level, Level::Failed);
+        assert_eq!(judge_ports([None, none(), none()]).level, Level::Healthy, "Apache does not report its ports");
     }
 
     #[test]
