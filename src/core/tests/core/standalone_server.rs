@@ -356,6 +356,24 @@ fn closing_a_session_also_deletes_ephemerals_whose_creation_is_in_flight() {
 }
 
 #[test]
+fn a_parent_can_be_deleted_while_the_end_of_its_childs_session_is_in_flight() {
+    let (mut server, mut other) = with_znode();
+    let mut owner = server.connect();
+    owner.write(&mut server, OpCode::CREATE, &create("/z/ephemeral", 1));
+    server.flush();
+    let mut delete = Vec::new();
+    delete.ustring("/z");
+    delete.int(-1);
+
+    other.write(&mut server, OpCode::DELETE, &delete);
+    owner.write(&mut server, OpCode::CLOSE_SESSION, &[]);
+    other.write(&mut server, OpCode::DELETE, &delete);
+    server.flush();
+    let codes: Vec<_> = other.frames().iter().map(|(_, error, _)| *error).collect();
+    assert_eq!(codes, [ErrorCode::NOT_EMPTY, ErrorCode::OK]);
+}
+
+#[test]
 fn the_same_inputs_give_the_same_answers_and_the_same_digest() {
     let run = || {
         let mut server = Server::new();

@@ -42,12 +42,14 @@ class Verdict:
     cases: int
     undecided: int
     violations: int
+    like_apache: int
     examples: list[str]
 
     def add(self, other: "Verdict") -> None:
         self.cases += other.cases
         self.undecided += other.undecided
         self.violations += other.violations
+        self.like_apache += other.like_apache
         self.examples = other.examples or self.examples
 
 

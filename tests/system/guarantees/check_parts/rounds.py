@@ -20,7 +20,8 @@ Item = TypeVar("Item")
 
 @dataclass
 class Tally:
-    """What the histories so far have shown. With an Apache member, the promises that only zkd makes are not demanded."""
+    """What the histories so far have shown. With an Apache member, the promises that only zkd makes are not demanded, and
+    Apache's known bugs are only counted."""
 
     is_all_zkd: bool
     operations: int = 0
@@ -37,15 +38,19 @@ class Tally:
     def is_demanded(self, verdict: Verdict) -> bool:
         return self.is_all_zkd or not verdict.is_zkd_only
 
+    def excused(self, verdict: Verdict) -> int:
+        return 0 if self.is_all_zkd else verdict.like_apache
+
     def outcome(self, verdict: Verdict) -> str:
         if not self.is_demanded(verdict):
             return "not demanded"
-        if verdict.violations:
+        if verdict.violations > self.excused(verdict):
             return "VIOLATED"
         return "TIMED OUT" if verdict.undecided else "ok" if verdict.cases else "NOT CHECKED"
 
     def count_violations(self) -> int:
-        return sum(verdict.violations for verdict in self.verdicts.values() if self.is_demanded(verdict))
+        demanded = filter(self.is_demanded, self.verdicts.values())
+        return sum(verdict.violations - self.excused(verdict) for verdict in demanded)
 
     def with_outcome(self, *outcomes: str) -> list[str]:
         return [name for name, verdict in self.verdicts.items() if self.outcome(verdict) in outcomes]
@@ -53,6 +58,8 @@ class Tally:
     def print(self) -> None:
         for name, verdict in self.verdicts.items():
             violations = f"; {verdict.violations:,} violations" if verdict.violations else ""
+            if self.excused(verdict):
+                violations += f", of which a known bug of Apache explains {self.excused(verdict):,}"
             print(f"{self.outcome(verdict):<13}{name:<21}{verdict.cases:>9,} {verdict.unit}{violations}")
         for name in self.with_outcome("VIOLATED"):
             print(*(f"\n{name}: {example}" for example in self.verdicts[name].examples), sep="", end="\n\n")

@@ -15,6 +15,8 @@ type znode struct {
 	children map[string]bool
 	// How many children it has ever had.
 	creations int32
+	// The zxid of the last closeSession that has removed one of its children.
+	childClosedAt int64
 	// modeContainer, modeTTL, modeEphemeral or 0.
 	kind     int32
 	ttl      int64
@@ -165,6 +167,9 @@ func (t *Tree) delete(txn *Txn, deleted string) *Record {
 	}
 	t.willChange(parent)
 	parent.stat.Pzxid = txn.zxid
+	if txn.kind == txnCloseSession {
+		parent.childClosedAt = txn.zxid
+	}
 	t.unlink(deleted)
 	t.undo = append(t.undo, func() { t.link(deleted, node) })
 	t.notify(txn, eventDeleted, deleted, node)

@@ -54,8 +54,10 @@ type Verdict struct {
 	Unit      string `json:"unit"`
 	Cases     int    `json:"cases"`
 	// The number of searches for a linearization that have timed out.
-	Undecided  int      `json:"undecided"`
-	Violations int      `json:"violations"`
+	Undecided  int `json:"undecided"`
+	Violations int `json:"violations"`
+	// How many of the violations a known bug of Apache would explain.
+	LikeApache int      `json:"like_apache"`
 	Examples   []string `json:"examples"`
 }
 

@@ -113,7 +113,12 @@ func checkWritesInModel(h *History, v *Verdict) {
 	model := h.replay()
 	for _, txn := range h.log.txns {
 		if request := requests[txn.zxid]; request != nil {
+			mayCountClosedChild := isRefusedAfterClose(model.Tree, txn, request)
 			if fault := judgeWrite(model.Tree, txn, request); fault != "" {
+				if mayCountClosedChild {
+					v.LikeApache++
+					fault = "after a closeSession has removed a child, " + fault
+				}
 				v.violated(fault, request)
 			}
 			model.rollBack()
@@ -126,6 +131,15 @@ func checkWritesInModel(h *History, v *Verdict) {
 	for _, request := range requests {
 		v.violated("the log has no txn with the zxid of a response", request)
 	}
+}
+
+// isRefusedAfterClose is true if a delete has failed with NotEmpty, and the same leader has removed a child of that znode by a
+// closeSession. An Apache leader keeps counting such a child for as long as any change of the parent is in flight.
+func isRefusedAfterClose(tree *Tree, txn *Txn, request *Record) bool {
+	return slices.ContainsFunc(request.parts(), func(part *Record) bool {
+		parent := tree.znodes[part.Path]
+		return part.Err == errNotEmpty && parent != nil && epochOf(parent.childClosedAt) == epochOf(txn.zxid)
+	})
 }
 
 // judgeWrite executes the request, which the caller takes back. It returns what is wrong with the response or the txn, or "".
