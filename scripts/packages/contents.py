@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+from .documents import documents
 from .machines import Machine
 from .project import ROOT, SCRIPTS, output
 
@@ -70,15 +71,12 @@ class Contents:
             install(page, share / "man/man1" / page.name)
         for completion, name in COMPLETIONS.items():
             install(self.manual / "completions" / completion, share / name)
-        for page in sorted((ROOT / "docs").rglob("*.md")):
-            install(page, share / "doc/zkd" / page.relative_to(ROOT / "docs"))
+        for place, content in documents().items():
+            install(content, share / "doc/zkd" / place)
         # The units of 0.5.0 and earlier name these paths, and operators keep copies of units.
         for name in ("backup.md", "migration.md"):
             install(f"This page has moved to [operator-guide/{name}](operator-guide/{name}).\n", share / "doc/zkd" / name)
-        for document in (ROOT / "CHANGELOG.md", ROOT / "LICENSE"):
-            install(document, share / "doc/zkd" / document.name)
-        for example in ("zoo_sample.cfg", "zkd-backup.env"):
-            install(ROOT / "conf" / example, share / "doc/zkd/examples" / example)
+        install(ROOT / "LICENSE", share / "doc/zkd/LICENSE")
         install(self.licences, share / "doc/zkd/THIRD-PARTY-LICENCES")
         # Not among the documents, which minimal systems do not install.
         sample = (ROOT / "conf/zoo_sample.cfg").read_text()

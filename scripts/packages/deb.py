@@ -36,7 +36,9 @@ def follow_debian_layout(root: Path) -> None:
     (root / "usr/lib").rename(root / "lib")
     (root / "usr/share/zsh/site-functions").rename(root / "usr/share/zsh/vendor-completions")
     documents = root / "usr/share/doc/zkd"
-    compress(documents / "CHANGELOG.md", documents / "changelog.gz")
+    # The manual links to CHANGELOG.md, so that stays.
+    install(documents / "CHANGELOG.md", documents / "changelog")
+    compress(documents / "changelog", documents / "changelog.gz")
     (documents / "LICENSE").unlink()
     install(COPYRIGHT, documents / "copyright")
     # postinst does this, and also cares for Debian's package zookeeper.

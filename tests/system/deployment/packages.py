@@ -25,6 +25,7 @@ import tempfile
 import time
 from contextlib import contextmanager
 from dataclasses import dataclass
+from pathlib import Path
 
 from support.booted_debian import CACHE, BootedDebian, in_own_mounts
 from support.client import Client
@@ -323,6 +324,13 @@ def documented_commands(page: str, heading: str, tarball: str) -> str:
     return "set -e\n" + commands.replace("sudo ", "").replace(documented, tarball)
 
 
+def check_links(manual: Path) -> None:
+    """Each file that the installed manual links to is installed too."""
+    links = [(page, target) for page in manual.rglob("*.md") for target in re.findall(r"\]\(([\w./-]+)[#)]", page.read_text())]
+    dead = [link for link in links if not (link[0].parent / link[1]).exists()]
+    assert links and not dead, "of %d links in %s, these are dead: %s" % (len(links), manual, dead[:10])
+
+
 def check_tarball(zkd: str, release: Release) -> str:
     with booted(zkd) as debian:
         tarball = debian.copy(release.file("*64.tar.gz"))
@@ -338,6 +346,7 @@ def check_tarball(zkd: str, release: Release) -> str:
         # Exposures from 0 to 100; up to 20 counts as OK.
         debian.run("systemd-analyze security --threshold=20 zkd")
         assert "zkd-status" in debian.run("man /usr/local/share/man/man1/zkd.1")
+        check_links(Path(debian.path("/usr/local/share/doc/zkd")))
     return "tarball: the manual's commands start a server only on data and a configuration that they have created"
 
 
