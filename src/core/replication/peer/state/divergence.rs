@@ -318,8 +318,8 @@ impl PeerState {
             // A quorum of emptied servers could elect an empty leader.
             "To keep this server's data, stop the other servers and move their version-2 directories away. Start only as many \
              as this server needs for a quorum, and the rest when it is the leader; they will copy this server's data. If one \
-             that is needed has bootstrapOnce=true, first create an empty file named initialize in its dataDir. To keep their \
-             data, stop this server, move its version-2 directories away, and start it again"
+             that is needed has bootstrapOnce=true or db.autocreate=false, first create an empty file named initialize in its \
+             dataDir. To keep their data, stop this server, move its version-2 directories away, and start it again"
         } else {
             // Emptied voters would elect an empty leader.
             "It cannot lead in the active configuration, so to keep its data, stop all servers and run `zkd recover` here, with \
