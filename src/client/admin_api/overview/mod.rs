@@ -183,10 +183,7 @@ impl Member {
 
     /// Whether it has answered that it has no port for clients, with or without TLS.
     fn lacks_client_port(&self) -> bool {
-        // A server that is still starting may not know its port yet.
-        let info = self.info.as_ref().filter(|info| info.role.has_quorum());
-        let ports = info.and_then(|info| info.ports.as_ref());
-        ports.is_some_and(|ports| ports.client.is_none() && ports.secure_client.is_none())
+        self.info.as_ref().is_some_and(MemberInfo::lacks_client_port)
     }
 }
 
@@ -404,10 +401,17 @@ impl MemberInfo {
         self.notices.get(&Warning::RevokedCertificate.text(|_| false))
     }
 
+    fn lacks_client_port(&self) -> bool {
+        // A server that is still starting may not know its port yet.
+        let ports = self.ports.as_ref().filter(|_| self.role.has_quorum());
+        ports.is_some_and(|ports| ports.client.is_none() && ports.secure_client.is_none())
+    }
+
     /// The part that decides about its health.
     #[must_use]
     pub fn state(&self) -> MemberState {
-        let Self { role: mode, serves, disk_full, draining, drain_paused, .. } = *self;
+        let Self { role: mode, disk_full, draining, drain_paused, .. } = *self;
+        let serves = self.serves && !self.lacks_client_port();
         let (hangs, zxid) = (self.hangs.is_some(), Zxid(self.zxid().cast_signed()));
         MemberState { mode, serves, hangs, disk_full, draining, drain_paused, zxid }
     }

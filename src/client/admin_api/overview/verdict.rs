@@ -111,10 +111,9 @@ fn assess(members: &[Member], is_complete: bool) -> Assessment {
         (Some(info), _) | (None, Some(info)) if info.hangs.is_some() => {
             (Level::Unknown, "Cannot tell whether writes are possible: the leader or standalone server hangs.")
         }
-        (None, Some(_)) if members.iter().all(Member::lacks_client_port) => (
-            Level::Failed,
-            "No member has a client port, so no client can connect. Set clientPort or secureClientPort, and restart the members.",
-        ),
+        (None, Some(_)) if no_client_can_connect(members) => {
+            (Level::Failed, "No running member has clientPort or secureClientPort, so no client can connect.")
+        }
         (Some(_), _) if problems.is_empty() => (Level::Healthy, "Healthy: this is a standalone server."),
         (Some(_), _) => (Level::Degraded, ""),
         (None, None) => without_leader(members, is_complete),
@@ -139,6 +138,11 @@ fn assess(members: &[Member], is_complete: bool) -> Assessment {
         (None, Some(_)) => (Level::Degraded, "Writable, and the ensemble can tolerate one more failure."),
     };
     Assessment::new(level, problems, end)
+}
+
+fn no_client_can_connect(members: &[Member]) -> bool {
+    let is_down = |member: &Member| member.info.is_none() && member.absence == Absence::Down;
+    members.iter().all(|member| member.lacks_client_port() || is_down(member))
 }
 
 /// The verdict of [`assess_named`].
@@ -178,7 +182,7 @@ fn notices(members: &[Member]) -> Vec<Finding> {
             say(Subject::Data, &format!("has the data of another ensemble, {id}"));
         }
         // It may be meant only to vote.
-        if member.lacks_client_port() && !members.iter().all(Member::lacks_client_port) {
+        if member.lacks_client_port() && !no_client_can_connect(members) {
             say(Subject::Service, "has no client port");
         }
         for notice in info.notices.iter().filter(|notice| !endangers_restart(notice)) {
@@ -466,6 +470,19 @@ mod tests {
         assert_eq!(judge_ports([plain, secure, none()]), Verdict { level: Level::Healthy, text });
         assert_eq!(judge_ports([none(), none(), none()]).level, Level::Failed);
         assert_eq!(judge_ports([None, none(), none()]).level, Level::Healthy, "Apache does not report its ports");
+    }
+
+    #[test]
+    fn members_without_a_client_port_do_not_stand_in_for_one_that_is_down() {
+        let mut members = ensemble(["follower", "leader", "away"]);
+        for info in members.iter_mut().filter_map(|member| member.info.as_mut()) {
+            assert!(info.state().takes_clients());
+            info.ports = Some(MemberPorts::default());
+            assert!(info.state().stays() && !info.state().takes_clients());
+        }
+        assert_eq!(judge(&members, true).level, Level::Failed);
+        members[2].absence = Absence::Silent;
+        assert_eq!(judge(&members, true).level, Level::AtRisk, "clients may reach it");
     }
 
     #[test]
