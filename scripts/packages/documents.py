@@ -6,8 +6,13 @@ from pathlib import Path
 from .project import ROOT
 
 # Code comes first, so that brackets inside it are left alone.
-CODE_OR_LINK = re.compile(r"```.*?```|`[^`\n]*`|!?\[(?P<text>(?:[^][`]|`[^`\n]*`)*)\]\((?P<path>[^)#:\s]+)(?P<anchor>#[^)\s]*)?\)",
-                          re.DOTALL)
+CODE_OR_LINK = re.compile(r"""
+      ```.*?```                                 # a block of code
+    | `[^`\n]*`                                 # code within a line
+    | !?\[ (?P<text>(?:[^][`]|`[^`\n]*`)*) \]   # a link or an image, whose text may contain code
+      \( (?P<path>[^)#:\s]+)                    # no colon, so not a URL
+         (?P<anchor>\#[^)\s]*)? \)
+""", re.DOTALL | re.VERBOSE)
 
 
 def places() -> dict[Path, Path]:
