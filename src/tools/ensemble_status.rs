@@ -80,8 +80,9 @@ pub(super) const fn exit_code(level: Level) -> u8 {
 }
 
 pub(super) fn table(overview: &Overview) -> String {
-    let head =
-        ["SERVER", "ADDRESS", "ROLE", "BEHIND", "CLIENTS", "LATENCY", "DISK FREE", "VERSION", "UP"].map(str::to_owned);
+    // A new column comes last, because scripts read the others by their positions.
+    let head = ["SERVER", "ADDRESS", "ROLE", "BEHIND", "CLIENTS", "LATENCY", "DISK FREE", "VERSION", "UP", "LAG"];
+    let head = head.map(str::to_owned);
     let rows: Vec<_> = std::iter::once(head).chain(overview.members.iter().map(row)).map(Vec::from).collect();
     let backup = overview.last_backup().map_or_else(String::new, |backup| {
         format!("Last backup: {} ago, up to transaction {}.\n", duration(backup.age_seconds), Safe(&backup.zxid))
@@ -90,7 +91,7 @@ pub(super) fn table(overview: &Overview) -> String {
     format!("{}\n{id}{backup}{}\n", align(&rows), Safe(&overview.verdict.text))
 }
 
-fn row(member: &Member) -> [String; 9] {
+fn row(member: &Member) -> [String; 10] {
     let none = || "-".to_owned();
     let id = member.id.map_or_else(none, |id| id.to_string());
     let Some(info) = &member.info else {
@@ -99,7 +100,7 @@ fn row(member: &Member) -> [String; 9] {
             Absence::NotAsked => "unknown",
             Absence::WrongId => "wrong myid",
         };
-        return [id, member.address.clone(), role.to_owned(), none(), none(), none(), none(), none(), none()];
+        return [id, member.address.clone(), role.to_owned(), none(), none(), none(), none(), none(), none(), none()];
     };
     let known = info.uptime_seconds > 0 || info.disk_total_bytes.is_some();
     [
@@ -112,6 +113,7 @@ fn row(member: &Member) -> [String; 9] {
         info.disk_free_bytes.map_or_else(none, bytes),
         if info.version.is_empty() { none() } else { info.version.clone() },
         if known { duration(info.uptime_seconds) } else { none() },
+        info.lag_ms.map_or_else(none, |ms| format!("{:.1} s", ms as f64 / 1000.0)),
     ]
 }
 
@@ -147,6 +149,7 @@ mod tests {
     fn members_are_shown_in_columns_above_the_verdict() {
         let info = MemberInfo {
             role: zkd_core::replication::peer::Mode::Leader,
+            lag_ms: Some(0),
             clients: 12,
             latency_ms: 0.44,
             disk_free_bytes: Some(81_000_000_000),
@@ -165,9 +168,9 @@ mod tests {
         let verdict =
             Verdict { level: Level::AtRisk, text: "Writable, but one more failure would lose the quorum.".into() };
         let expected = "\
-SERVER  ADDRESS             ROLE       BEHIND  CLIENTS  LATENCY  DISK FREE  VERSION    UP
-1       zoo1:2181           leader     0       12       0.4 ms   81 GB      zkd 0.1.0  1 d 1 h
-12      zoo12.example:2181  no answer  -       -        -        -          -          -
+SERVER  ADDRESS             ROLE       BEHIND  CLIENTS  LATENCY  DISK FREE  VERSION    UP       LAG
+1       zoo1:2181           leader     0       12       0.4 ms   81 GB      zkd 0.1.0  1 d 1 h  0.0 s
+12      zoo12.example:2181  no answer  -       -        -        -          -          -        -
 
 Writable, but one more failure would lose the quorum.
 ";

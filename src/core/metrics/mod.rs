@@ -16,6 +16,7 @@
 
 mod disk_space;
 mod files;
+mod lag;
 mod learners;
 mod namespaces;
 mod number;
@@ -34,6 +35,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 pub use disk_space::DiskSpaceMetrics;
 pub use files::{FileMetrics, UnsavedMembers};
+pub use lag::ReplicationLag;
 pub use learners::{
     ConnectedLearner, ConnectedLearners, LearnerMetrics, LearnersMetrics, ListedLearner, ObserverConnection,
 };
@@ -136,6 +138,8 @@ pub struct Metrics {
     pub connected_learners: ConnectedLearners,
     /// Whether the server makes progress.
     pub pulse: Pulse,
+    /// How far this server is behind its leader.
+    pub lag: ReplicationLag,
     /// Memory, and the requests that limits have refused or delayed.
     pub overload: Arc<OverloadMetrics>,
     /// The space on the volumes.
@@ -164,6 +168,7 @@ impl Default for Metrics {
             learners: LearnersMetrics::default(),
             connected_learners: ConnectedLearners::default(),
             pulse: Pulse::default(),
+            lag: ReplicationLag::default(),
             overload: Arc::default(),
             disk_space: DiskSpaceMetrics::default(),
             repair: RepairMetrics::default(),

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use super::{ConnectedLearner, SettingsTrust};
 use crate::config::ProtectionKind;
+use crate::time::Millis;
 
 /// A longer path is cut, characters.
 const PATH_CHARS_MAX: usize = 200;
@@ -22,6 +23,7 @@ pub enum Warning {
     DataNearLimit { percent: u64, max: u64, growing: Option<(String, u64)> },
     WatchesNearLimit { percent: u64, max: u64, client: SocketAddr, paths: usize },
     ShortOfSequenceNumbers { parent: String },
+    Lags { lag: Millis },
     NeedsPurge,
     NoRoomForSnapshot,
     RetainsFewerSnapshots,
@@ -107,6 +109,11 @@ impl Warning {
             Self::ShortOfSequenceNumbers { parent } => {
                 format!("is running out of sequence numbers below {}", named(parent))
             }
+            Self::Lags { lag } => format!(
+                "lags {:.1} s behind the leader: its reads are stale, and clients that connect or write there may lose their \
+                 sessions; check the bandwidth to it, and its disk",
+                lag.to_duration().as_secs_f64()
+            ),
             Self::NeedsPurge => {
                 "is filling its disk with snapshots and logs: enable autopurge, or run zkCleanup.sh -n 3".into()
             }

@@ -1,6 +1,6 @@
 //! The leader election port: one connection to each other server, initiated by the server with the larger id (election.md 2).
 //!
-//! [`ElectionLink`] decides what is sent, and when a connection is made or given up.
+//! This module decides nothing: [`ElectionLink`] says who dials, which connection is kept, and what is sent.
 
 mod framing;
 
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -20,7 +20,10 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use zkd_core::config::{HostPort, is_wildcard};
 use zkd_core::replication::peer::Input;
-use zkd_core::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Membership, Notification, Standing};
+use zkd_core::replication::zab::{
+    CallRefusal, ELECTION_HEARTBEAT, ElectionLink, Fit, LinkStep, Membership, Notification, Standing,
+};
+use zkd_core::time::{Instant, Millis};
 use zkd_core::wire::ids::Sid;
 
 use self::framing::{encode_hello, read_hello, read_message};
@@ -72,11 +75,12 @@ struct ElectionShared {
     addresses: Arc<EnsembleAddresses>,
     inputs: Arc<dyn PeerInputSink>,
     runtime: Handle,
+    /// The origin of the links' clock.
+    opened_at: std::time::Instant,
     servers: Mutex<BTreeMap<Sid, RemoteServer>>,
 }
 
 /// The connection to another server, and its pending message.
-#[derive(Default)]
 struct RemoteServer {
     link: ElectionLink,
     connection: Option<ElectionConnection>,
@@ -93,21 +97,17 @@ struct OtherEnd {
     certificate: PeerCertificate,
 }
 
-/// How well a connection fits the entry of its ID. The order of the fields makes the certificate outrank the address.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Fit {
-    is_proved: bool,
-    is_at_configured_address: bool,
+/// A connection whose hello has been sent or read.
+struct NewConnection {
+    stream: Stream,
+    other: OtherEnd,
+    /// The first bytes that the other server has sent after its hello.
+    received: Vec<u8>,
 }
 
 struct ElectionConnection {
     number: u64,
     other: OtherEnd,
-    since: Instant,
-    /// When its last message has arrived.
-    heard_at: Option<Instant>,
-    /// Whether the log has named another server with the same `myid` during this connection.
-    has_warned: bool,
     /// Tells the connection's task that there is a message to send.
     wake: Arc<Notify>,
     task: AbortHandle,
@@ -133,6 +133,7 @@ impl ElectionPort {
             addresses,
             inputs,
             runtime: Handle::current(),
+            opened_at: std::time::Instant::now(),
             servers: Mutex::default(),
         });
         let (report, mut results) = mpsc::unbounded_channel();
@@ -175,39 +176,20 @@ impl ElectionPort {
             shared.foreign_addresses.send_modify(BTreeSet::clear);
             shared.listen_addresses.send_replace(listen_at);
         }
-        let mut servers = shared.servers.lock();
         for sid in left {
-            let Some(server) = servers.get_mut(&sid) else { continue };
-            server.disconnect();
+            shared.drive(sid, |server, _| server.link.disconnect());
         }
         for sid in joined {
-            let server = servers.entry(sid).or_default();
-            shared.carry_out(server.link.require(), sid, server);
+            shared.drive(sid, |server, now| server.link.require(now));
         }
     }
 
     /// Sends a message to another server. It replaces an older message that has not been sent yet.
     pub fn notify(&self, sid: Sid, notification: &Notification) {
-        let mut servers = self.shared.servers.lock();
-        let server = servers.entry(sid).or_default();
-        self.shared.carry_out(server.link.notify(notification), sid, server);
-        if server.connection.as_ref().is_some_and(|connection| !self.shared.fit(sid, &connection.other).is_proved) {
-            self.shared.carry_out(server.link.require_another(), sid, server);
-        }
-    }
-}
-
-impl RemoteServer {
-    fn heard(&mut self, notification: Option<&Notification>) {
-        self.link.heard(notification);
-        self.connection.iter_mut().for_each(|connection| connection.heard_at = Some(Instant::now()));
-    }
-
-    fn disconnect(&mut self) {
-        self.link.closed();
-        if let Some(connection) = self.connection.take() {
-            connection.task.abort();
-        }
+        self.shared.drive(sid, |server, now| {
+            let present = self.shared.present_fit(sid, server);
+            server.link.notify(now, notification, present);
+        });
     }
 }
 
@@ -279,8 +261,7 @@ async fn accept_all(shared: &Arc<ElectionShared>, address: &str, listener: &TcpL
 }
 
 impl ElectionShared {
-    /// Handles an incoming connection. It is kept if the other server's id is larger than this server's. Otherwise this server
-    /// closes it and connects back.
+    /// Handles an incoming connection.
     async fn receive(self: &Arc<Self>, socket: TcpStream, from: IpAddr) -> io::Result<()> {
         socket.set_nodelay(true)?;
         self.set_up(&socket)?;
@@ -289,28 +270,30 @@ impl ElectionShared {
         let sid =
             Sid::new(hello.sid).ok_or_else(|| io::Error::other(format!("{} is not a valid server id", hello.sid)))?;
         let received = self.config.sasl.accept(&mut stream, &self.addresses, self.config.hello).await?;
-        let me = self.addresses.me();
-        if sid == me {
-            return Err(io::Error::other("the other server has the same myid as this one"));
-        }
         self.addresses.admit(sid)?;
         let other = OtherEnd { ip: from, certificate };
-        self.refuse_duplicate(sid, &other)?;
-        self.note_certificate(sid, &other);
-        if sid > me {
-            self.keep(sid, (stream, other), received);
-            return Ok(());
-        }
-        // A message that the other server has sent already is lost with this connection. As with Apache, that server
-        // repeats it.
-        drop(stream);
-        let mut servers = self.servers.lock();
-        let server = servers.entry(sid).or_default();
-        server.disconnect();
-        server.announced =
-            hello.addresses.into_iter().filter(|address| !is_wildcard(HostPort::host_of(address))).collect();
-        self.carry_out(server.link.require(), sid, server);
-        Ok(())
+        let mut new = Some(NewConnection { stream, other: other.clone(), received });
+        let called = self.drive_with(sid, &mut new, |server, now| {
+            let present = self.present_fit(sid, server);
+            let called = server.link.called(now, self.fit(sid, &other), present);
+            match (called, &server.connection) {
+                (Ok(()), _) => {
+                    self.note_certificate(sid, &other);
+                    server.announced = hello.addresses;
+                    server.announced.retain(|address| !is_wildcard(HostPort::host_of(address)));
+                }
+                (Err(CallRefusal::Duplicate { needs_warning: true }), Some(present)) => {
+                    warn_of_duplicate(sid, other.ip, present.other.ip);
+                }
+                (Err(_), _) => {}
+            }
+            called
+        });
+        called.map_err(io::Error::other)
+    }
+
+    fn present_fit(&self, sid: Sid, server: &RemoteServer) -> Option<Fit> {
+        server.connection.as_ref().map(|connection| self.fit(sid, &connection.other))
     }
 
     fn fit(&self, sid: Sid, other: &OtherEnd) -> Fit {
@@ -326,64 +309,71 @@ impl ElectionShared {
         }
     }
 
-    /// A new connection replaces the old one, unless that is alive and fits the server's entry better. Then
-    /// the new one is from a clone. A server behind NAT that has restarted waits until its old connection is silent.
-    fn refuse_duplicate(&self, sid: Sid, new: &OtherEnd) -> io::Result<()> {
-        let mut servers = self.servers.lock();
-        let Some(old) = servers.get_mut(&sid).and_then(|server| server.connection.as_mut()) else { return Ok(()) };
-        let is_alive = old.heard_at.is_some_and(|at| at.elapsed() < 2 * self.config.heartbeat);
-        if !is_alive || self.fit(sid, &old.other) <= self.fit(sid, new) {
-            return Ok(());
-        }
-        // Behind NAT, one server's own attempt can arrive while the connection that this server has dialled is new.
-        let is_established = old.since.elapsed() > 4 * self.config.heartbeat;
-        if is_established && !std::mem::replace(&mut old.has_warned, true) {
-            tracing::warn!(
-                from = %new.ip,
-                connected = %old.other.ip,
-                "two servers have the myid {}: refusing an election connection, because that member is connected from its \
-                 configured address. Stop the other server, or give it a different myid and its own server.N entry",
-                sid.0
-            );
-        }
-        Err(io::Error::other("the server with this myid is connected from its configured address"))
+    /// Reports an event to the link of a server, and carries out the resulting steps.
+    fn drive<T>(self: &Arc<Self>, sid: Sid, report: impl FnOnce(&mut RemoteServer, Instant) -> T) -> T {
+        self.drive_with(sid, &mut None, report)
     }
 
-    fn carry_out(self: &Arc<Self>, step: LinkStep, sid: Sid, server: &mut RemoteServer) {
-        match step {
-            LinkStep::Wait => {}
-            LinkStep::Dial => self.start_connecting(sid, server),
-            LinkStep::Send => server.connection.iter().for_each(|connection| connection.wake.notify_one()),
-            LinkStep::Close => self.connection_lost(sid, server, &io::ErrorKind::TimedOut.into()),
+    /// Like [`Self::drive`], for an event on the connection with this number. A replaced connection's task can still run briefly.
+    fn drive_connection(self: &Arc<Self>, sid: Sid, number: u64, report: impl FnOnce(&mut ElectionLink, Instant)) {
+        self.drive(sid, |server, now| {
+            if server.connection.as_ref().is_some_and(|connection| connection.number == number) {
+                report(&mut server.link, now);
+            }
+        });
+    }
+
+    /// Like [`Self::drive`], and takes `new` if the link keeps it.
+    fn drive_with<T>(
+        self: &Arc<Self>,
+        sid: Sid,
+        new: &mut Option<NewConnection>,
+        report: impl FnOnce(&mut RemoteServer, Instant) -> T,
+    ) -> T {
+        let mut servers = self.servers.lock();
+        let server = servers.entry(sid).or_insert_with(|| RemoteServer {
+            link: ElectionLink::new(self.addresses.me(), sid, Millis::from_duration(self.config.heartbeat)),
+            connection: None,
+            connections: 0,
+            announced: Vec::new(),
+        });
+        let result = report(server, Instant::ORIGIN + Millis::from_duration(self.opened_at.elapsed()));
+        while let Some(step) = server.link.poll_step() {
+            match step {
+                LinkStep::Dial => self.start_connecting(sid, std::mem::take(&mut server.announced)),
+                LinkStep::Send => server.connection.iter().for_each(|connection| connection.wake.notify_one()),
+                LinkStep::Close => server.connection.take().iter().for_each(|connection| connection.task.abort()),
+                LinkStep::Keep => new.take().into_iter().for_each(|new| self.keep(sid, server, new)),
+                LinkStep::Report { is_reachable } => self.inputs.send(Input::Reachable { server: sid, is_reachable }),
+            }
         }
+        result
     }
 
     /// Connects to a server in the background.
-    fn start_connecting(self: &Arc<Self>, sid: Sid, server: &mut RemoteServer) {
+    fn start_connecting(self: &Arc<Self>, sid: Sid, announced: Vec<String>) {
         let shared = Arc::clone(self);
-        let announced = std::mem::take(&mut server.announced);
         self.runtime.spawn(async move {
-            let connected = shared.connect(sid, announced).await;
-            let is_connected = shared.servers.lock().get_mut(&sid).is_some_and(|server| server.link.dial_ended());
-            if let Ok((_, other)) = &connected {
-                shared.note_certificate(sid, other);
-            }
-            match connected {
-                Ok(connected) if sid < shared.addresses.me() => shared.keep(sid, connected, Vec::new()),
-                // The other server has the larger id. It has read this server's hello and will connect back.
-                Ok((stream, _)) => stream.close_gracefully().await,
+            match shared.connect(sid, announced).await {
+                Ok(new) => {
+                    shared.note_certificate(sid, &new.other);
+                    let mut new = Some(new);
+                    shared.drive_with(sid, &mut new, |server, now| server.link.dial_succeeded(now));
+                    if let Some(request) = new {
+                        // The other server must still be able to read the hello.
+                        request.stream.close_gracefully().await;
+                    }
+                }
                 Err(error) => {
                     tracing::debug!(sid = sid.0, %error, "cannot connect to the election port of a server");
-                    if !is_connected {
-                        shared.inputs.send(Input::Reachable { server: sid, is_reachable: false });
-                    }
+                    shared.drive(sid, |server, _| server.link.dial_failed());
                 }
             }
         });
     }
 
     /// Connects at the addresses that the server has just announced, or else at those of the configuration (election.md 2.1).
-    async fn connect(&self, sid: Sid, announced: Vec<String>) -> io::Result<(Stream, OtherEnd)> {
+    async fn connect(&self, sid: Sid, announced: Vec<String>) -> io::Result<NewConnection> {
         let configured = self.addresses.election(sid);
         let addresses = if announced.is_empty() { &configured } else { &announced };
         let socket = connect(addresses, self.config.connect).await?;
@@ -395,7 +385,7 @@ impl ElectionShared {
         stream.write_all(&encode_hello(&self.addresses)).await?;
         stream.flush().await?;
         self.config.sasl.authenticate_to(&mut stream, certified, self.config.hello).await?;
-        Ok((stream, OtherEnd { ip, certificate }))
+        Ok(NewConnection { stream, other: OtherEnd { ip, certificate }, received: Vec::new() })
     }
 
     /// Sets socket options. If sent data is not acknowledged for as long as a hello may take, the connection ends. TCP alone
@@ -406,15 +396,13 @@ impl ElectionShared {
         crate::platform::set_unacknowledged_timeout(&socket, Some(self.config.hello))
     }
 
-    /// Makes `stream` the connection to a server. `received` are the first bytes that the server has sent on it.
-    fn keep(self: &Arc<Self>, sid: Sid, (stream, other): (Stream, OtherEnd), received: Vec<u8>) {
+    /// Makes `new` the connection to a server.
+    fn keep(self: &Arc<Self>, sid: Sid, server: &mut RemoteServer, new: NewConnection) {
+        let other = new.other.clone();
         if !self.fit(sid, &other).is_proved {
             warn_of_other_host(sid, other.ip);
         }
-        let mut servers = self.servers.lock();
-        let server = servers.entry(sid).or_default();
-        server.disconnect();
-        server.link.connected();
+        server.announced.clear();
         server.connections += 1;
         let number = server.connections;
         let wake = Arc::new(Notify::new());
@@ -423,40 +411,31 @@ impl ElectionShared {
         for host in self.addresses.hosts() {
             self.runtime.spawn(cache_addresses(host));
         }
-        let tasks_other = other.clone();
         let task = self.runtime.spawn(async move {
-            shared.inputs.send(Input::Reachable { server: sid, is_reachable: true });
-            let ended = shared.exchange_messages(sid, &tasks_other, stream, &received, &woken).await;
-            let mut servers = shared.servers.lock();
-            let server = servers.entry(sid).or_default();
-            if let Err(error) = ended
-                && server.connection.as_ref().is_some_and(|connection| connection.number == number)
-            {
-                shared.connection_lost(sid, server, &error);
-            }
+            let Err(error) = shared.exchange_messages(sid, number, new, &woken).await else { return };
+            tracing::debug!(sid = sid.0, %error, "the election connection to a server has ended");
+            shared.drive_connection(sid, number, |link, now| link.lost(now, is_network_failure(error.kind())));
         });
-        let (since, task) = (Instant::now(), task.abort_handle());
-        server.connection =
-            Some(ElectionConnection { number, other, since, heard_at: None, has_warned: false, wake, task });
+        server.connection = Some(ElectionConnection { number, other, wake, task: task.abort_handle() });
     }
 
     async fn exchange_messages(
         self: &Arc<Self>,
         sid: Sid,
-        other: &OtherEnd,
-        stream: Stream,
-        received: &[u8],
+        number: u64,
+        connection: NewConnection,
         wake: &Notify,
     ) -> io::Result<()> {
+        let NewConnection { stream, other, received } = connection;
         let (reader, mut writer) = stream.into_split();
-        let mut reader = received.chain(reader);
+        let mut reader = received.as_slice().chain(reader);
         let receive = async {
             let mut is_at_configured_address = false;
             loop {
                 let message = read_message(&mut reader).await?;
                 match Notification::decode(&message) {
                     Ok(notification) => {
-                        self.servers.lock().entry(sid).or_default().heard(Some(&notification));
+                        self.drive_connection(sid, number, |link, now| link.heard(now, Some(&notification)));
                         // The cache of names may learn the address only after the connection was made.
                         if !is_at_configured_address && self.addresses.is_configured_at(sid, other.ip) {
                             is_at_configured_address = true;
@@ -466,7 +445,7 @@ impl ElectionShared {
                         self.inputs.send(Input::Notified(sid, notification, proof));
                     }
                     Err(_) if *message == *ELECTION_HEARTBEAT => {
-                        self.servers.lock().entry(sid).or_default().heard(None)
+                        self.drive_connection(sid, number, |link, now| link.heard(now, None));
                     }
                     Err(error) => tracing::warn!(
                         sid = sid.0,
@@ -488,9 +467,7 @@ impl ElectionShared {
         let beat = async {
             loop {
                 tokio::time::sleep(self.config.heartbeat).await;
-                let mut servers = self.servers.lock();
-                let server = servers.entry(sid).or_default();
-                self.carry_out(server.link.interval_ended(), sid, server);
+                self.drive_connection(sid, number, ElectionLink::interval_ended);
             }
         };
         tokio::select! {
@@ -504,13 +481,16 @@ impl ElectionShared {
     fn next_message(&self, sid: Sid) -> Option<Bytes> {
         self.servers.lock().get_mut(&sid).and_then(|server| server.link.take_message())
     }
+}
 
-    fn connection_lost(self: &Arc<Self>, sid: Sid, server: &mut RemoteServer, error: &io::Error) {
-        tracing::debug!(sid = sid.0, %error, "the election connection to a server has ended");
-        server.disconnect();
-        self.inputs.send(Input::Reachable { server: sid, is_reachable: false });
-        self.carry_out(server.link.lost(is_network_failure(error.kind())), sid, server);
-    }
+fn warn_of_duplicate(sid: Sid, from: IpAddr, connected: IpAddr) {
+    tracing::warn!(
+        %from,
+        %connected,
+        "two servers have the myid {}: refusing an election connection, because that member is connected from its \
+         configured address. Stop the other server, or give it a different myid and its own server.N entry",
+        sid.0
+    );
 }
 
 fn warn_of_other_host(sid: Sid, address: IpAddr) {

@@ -212,6 +212,14 @@ impl QuorumPort {
         self.inputs.send(Input::LearnerGone(link));
     }
 
+    /// Sends bytes to a learner, ahead of those in its queue.
+    pub fn send_urgently(&self, link: LinkId, bytes: Vec<u8>) {
+        if let Some(learner) = self.learners.links.lock().get(&link) {
+            learner.count(&bytes);
+            let _closed = learner.queue.send(Outgoing::Urgent(bytes));
+        }
+    }
+
     /// Whether a learner with this many queued bytes is given up. If memory is short, that is the one with the most.
     fn is_too_long(&self, unsent: usize, links: &BTreeMap<LinkId, Link>) -> bool {
         if unsent <= self.config.field_bytes_max.saturating_mul(IN_FLIGHT_PACKETS).min(IN_FLIGHT_BYTES_MAX) {
@@ -379,10 +387,14 @@ impl Link {
     }
 
     fn send(&self, bytes: Vec<u8>) {
+        self.count(&bytes);
+        let _closed = self.queue.send(Outgoing::Bytes(bytes, Instant::now()));
+    }
+
+    fn count(&self, bytes: &[u8]) {
         self.unsent.fetch_add(bytes.len(), Relaxed);
         if let Some(KnownLearner { observer: Some(observer), .. }) = self.known.get() {
-            observer.packets_queued.fetch_add(scan_packets(&bytes).0, Relaxed);
+            observer.packets_queued.fetch_add(scan_packets(bytes).0, Relaxed);
         }
-        let _closed = self.queue.send(Outgoing::Bytes(bytes, Instant::now()));
     }
 }

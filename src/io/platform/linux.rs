@@ -102,6 +102,11 @@ pub(crate) fn set_unacknowledged_timeout(socket: &socket2::Socket, timeout: Opti
     socket.set_tcp_user_timeout(timeout)
 }
 
+/// Makes a socket queue at most about `bytes` beyond what is in flight, so that later writes do not wait long.
+pub(crate) fn limit_unsent(socket: &socket2::Socket, bytes: u32) {
+    let _if_supported = socket.set_tcp_notsent_lowat(bytes);
+}
+
 /// Removes reqwest's default for that timeout.
 pub(crate) fn without_unacknowledged_timeout(builder: reqwest::ClientBuilder) -> reqwest::ClientBuilder {
     builder.tcp_user_timeout(None)

@@ -54,6 +54,9 @@ pub(crate) fn set_unacknowledged_timeout(_: &socket2::Socket, _: Option<Duration
     Ok(())
 }
 
+/// The size of the send buffer applies instead. A small one would limit what is in flight too.
+pub(crate) fn limit_unsent(_: &socket2::Socket, _: u32) {}
+
 pub(crate) fn without_unacknowledged_timeout(builder: reqwest::ClientBuilder) -> reqwest::ClientBuilder {
     builder
 }

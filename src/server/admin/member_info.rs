@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use zkd_client::admin_api::overview::{KnownMember, LastBackup, MemberInfo, MemberPorts, SharingState};
 use zkd_core::config::{HostPort, ServerSpec};
 use zkd_core::metrics::Warning;
-use zkd_core::replication::peer::{Input, RoleStatus};
+use zkd_core::replication::peer::{Input, Mode, RoleStatus};
 use zkd_core::replication::zab::{Ensemble, MemberCard, Membership};
-use zkd_core::time::Now;
+use zkd_core::time::{Millis, Now, SessionTimeout};
 use zkd_core::wire::ids::Sid;
 
 use super::health::own_state;
@@ -46,13 +46,15 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     let mut warnings = [view.disks.warnings(), view.metrics.warnings()].concat();
     let closed_ports = view.connections.closed_ports.lock().clone();
     warnings.extend(closed_ports.into_iter().flatten().map(|address| Warning::ClosedClientPort { address }));
+    let Now { instant: now, wall } = view.clock.now();
+    let lag = if role_status.mode == Mode::Leader { Some(Millis::ZERO) } else { view.metrics.lag.at(now) };
+    warnings.extend(lag.filter(|lag| *lag > harmless_lag(view)).map(|lag| Warning::Lags { lag }));
     let texts = |reader: PathReader<'_>| -> Vec<_> {
         warnings.iter().map(|warning| warning.text(|path| reader.may_name(&view.database.read(), path))).collect()
     };
     let (warnings, without_paths) = (texts(reader), texts(PathReader::Outsider));
     let recent = view.history.last_minute();
     let space = view.disks.spaces().logs;
-    let Now { instant: now, wall } = view.clock.now();
     let backup = view.backup.end(wall).map(|end| LastBackup {
         age_seconds: wall.since(end.time()).as_secs(),
         zxid: end.zxid.to_string(),
@@ -90,6 +92,7 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         serves: role_status.serves,
         zxid: view.database.read().last_zxid().to_string(),
         leader: role_status.leader.map(|leader| leader.0),
+        lag_ms: lag.map(|lag| lag.0),
         clients: view.connections.num_clients(),
         latency_ms: recent.latency_ms.unwrap_or_else(|| view.statistics.latency().mean_ms),
         flush_ms: recent.flush_ms,
@@ -120,6 +123,13 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         survives_failure: ensemble.is_some() && role_status.failures_tolerated() != Some(0),
         quorum: role_status.quorum().iter().map(|sid| sid.0).collect(),
     }
+}
+
+/// A client that reconnects to a member waits for its lag twice: for the session and for the claim. So more than half of the shortest
+/// session timeout can cost a session. Less than a second may be only a busy host, and is not worth a warning.
+fn harmless_lag(view: &ServerView) -> Millis {
+    let (shortest_ms, _) = view.settings.get().session_timeouts_ms();
+    (SessionTimeout(shortest_ms).duration() / 2).max(Millis(1000))
 }
 
 /// The servers that learn from this one, and are not members.

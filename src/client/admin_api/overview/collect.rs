@@ -458,8 +458,13 @@ async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> M
 
 fn lag(one: &Asked, all: &[Asked]) -> Option<u64> {
     let zxid = |of: &Asked| of.answer.as_ref().ok().filter(|at| !at.info.zxid.is_empty()).map(|at| at.info.zxid());
-    let most = all.iter().filter(|other| other.ended <= one.ended + COMPARABLE_WITHIN).filter_map(zxid).max()?;
-    Some(behind(zxid(one)?, most))
+    let comparable = || all.iter().filter(|other| other.ended <= one.ended + COMPARABLE_WITHIN);
+    let is_leader = |other: &&Asked| other.info().is_some_and(|info| info.role == Mode::Leader);
+    // A member that was asked after the leader can seem to be ahead of it.
+    let of_leader = comparable().filter(is_leader).filter_map(zxid).max();
+    let newest = of_leader.or_else(|| comparable().filter_map(zxid).max())?;
+    let own = zxid(one)?;
+    Some(behind(own, newest.max(own)))
 }
 
 /// Transactions between two zxids. Where the epochs differ, those before the last election are not counted.
@@ -638,6 +643,18 @@ mod tests {
             one
         });
         assert_eq!(all.each_ref().map(|one| lag(one, &all)), [5, 0, 0, 89_988].map(Some));
+    }
+
+    #[test]
+    fn the_leader_is_never_behind() {
+        let all = [(Mode::Leader, 20), (Mode::Follower, 25), (Mode::Observer, 12)].map(|(role, zxid)| {
+            let mut one = asked(None, "a", true);
+            let info = &mut one.answer.as_mut().expect("a response").info;
+            info.role = role;
+            info.zxid = format!("{zxid:#x}");
+            one
+        });
+        assert_eq!(all.each_ref().map(|one| lag(one, &all)), [0, 0, 8].map(Some));
     }
 
     #[test]

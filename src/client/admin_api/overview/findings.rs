@@ -39,7 +39,7 @@ pub enum Subject {
     Quorum,
     /// Whether a member serves clients.
     Service,
-    /// The transactions that a member lacks.
+    /// How far a member is behind the leader.
     Lag,
     /// The time of a log flush.
     Flush,
@@ -58,7 +58,8 @@ pub enum Subject {
 impl Subject {
     /// The subject of the [`Warning`] with this text. It goes by the text, because that is all that servers report.
     pub(super) fn of_warning(text: &str) -> Self {
-        const STARTS: [(&str, Subject); 8] = [
+        const STARTS: [(&str, Subject); 9] = [
+            ("lags ", Subject::Lag),
             ("is filling its disk", Subject::Disk),
             ("has no room on its disk", Subject::Disk),
             ("keeps fewer snapshots", Subject::Disk),
@@ -120,6 +121,7 @@ mod tests {
             (Warning::Outvoted, Subject::Data),
             (Warning::DigestDiffers, Subject::Data),
             (Warning::Repairing { reason: text() }, Subject::Data),
+            (Warning::Lags { lag: zkd_core::time::Millis(7000) }, Subject::Lag),
             (Warning::NeedsPurge, Subject::Disk),
             (Warning::NoRoomForSnapshot, Subject::Disk),
             (Warning::RetainsFewerSnapshots, Subject::Disk),

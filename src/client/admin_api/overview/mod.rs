@@ -160,7 +160,7 @@ pub struct Member {
     /// Its admin server, if that is known and can be used from here.
     #[cfg_attr(feature = "typescript", ts(as = "Option<String>"))]
     pub admin: Option<AdminUrl>,
-    /// The number of transactions that it lacks, compared with the most up-to-date member.
+    /// The number of transactions that it lacks, compared with the leader, or else with the most up-to-date member.
     pub behind: Option<u64>,
     /// Its own response.
     #[serde(flatten)]
@@ -241,6 +241,10 @@ pub struct MemberInfo {
     pub zxid: String,
     /// The leader that it follows, or itself.
     pub leader: Option<i64>,
+    /// How long the leader's commits take to reach it, at most, ms. Apache's servers and releases up to 0.5.0 do not report it, nor
+    /// do the members under an Apache leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lag_ms: Option<u64>,
     /// Client connections.
     pub clients: u64,
     /// Mean latency of requests, ms. zkd reports the last minute, Apache the time since its start.

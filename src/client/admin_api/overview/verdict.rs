@@ -11,8 +11,8 @@ use super::enforcement::silent_gaps;
 use super::findings::{Finding, Severity, Subject, endangers_restart};
 use super::{Absence, KnownMember, LastBackup, Member, MemberInfo, differing_settings};
 
-/// A follower that lacks more transactions is reported. A small lag is normal, because the members are not queried at the same
-/// instant.
+/// A member that cannot measure its lag is reported if it lacks more transactions. Some are normal, because the members are not
+/// queried at the same instant.
 const BEHIND_MAX: u64 = 10_000;
 /// Slower log flushes are reported, ms.
 const FLUSH_MS_MAX: f64 = 100.0;
@@ -350,7 +350,9 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<Finding> {
     if info.disk_full && !info.lacks_inodes {
         say(Subject::Disk, Failure, "has no space left on its disk");
     }
-    if let Some(behind) = member.behind.filter(|behind| *behind > BEHIND_MAX && info.serves) {
+    // A member that measures its lag warns of it by itself.
+    let is_judged_by_txns = info.serves && info.lag_ms.is_none();
+    if let Some(behind) = member.behind.filter(|behind| *behind > BEHIND_MAX && is_judged_by_txns) {
         say(Subject::Lag, Warning, &format!("is {behind} transactions behind"));
     }
     if let Some(ms) = info.flush_ms.filter(|ms| *ms > FLUSH_MS_MAX) {
@@ -566,6 +568,14 @@ mod tests {
         let findings = assess(&members, true).findings;
         let subjects: Vec<_> = findings.iter().map(|finding| (finding.member, finding.subject)).collect();
         assert_eq!(subjects, [(Some(1), Subject::Lag), (Some(3), Subject::Flush), (Some(3), Subject::Disk)]);
+    }
+
+    #[test]
+    fn many_transactions_in_a_short_time_are_no_lag() {
+        let mut members = ensemble(["follower", "leader", "follower"]);
+        members[0].behind = Some(BEHIND_MAX + 1);
+        members[0].info.as_mut().unwrap().lag_ms = Some(150);
+        assert_eq!(judge(&members, true).level, Level::Healthy);
     }
 
     #[test]

@@ -4,7 +4,7 @@ mod limits;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::task::Waker;
 
@@ -228,12 +228,13 @@ impl Database {
     /// leases: this server expires sessions alone, or its leader confirms nothing.
     #[must_use]
     pub fn confirmed_at(&self) -> Option<Instant> {
-        self.confirmed_at.load(Relaxed)
+        // A lease that was frozen before this confirmation must be seen as frozen.
+        self.confirmed_at.load(Acquire)
     }
 
     /// Sets [`Database::confirmed_at`].
     pub fn confirm(&self, confirmed_at: Option<Instant>) {
-        self.confirmed_at.store(confirmed_at, Relaxed);
+        self.confirmed_at.store(confirmed_at, Release);
     }
 
     /// How clients authenticate, and what ACLs allow.

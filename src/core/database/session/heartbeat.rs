@@ -4,10 +4,14 @@
 //! still had a quorum afterwards. That moment is *confirmed*.
 
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicI64, AtomicU32};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32};
 
 use crate::time::{AtomicInstant, Instant, Millis, SessionTimeout};
 use crate::wire::ids::Zxid;
+
+/// How many unconfirmed requests a session remembers. They are a quarter of its timeout apart, so confirmations may be late by three
+/// quarters of it.
+const UNCONFIRMED_MAX: usize = 3;
 
 /// The activity of a session. Its connection and the event loop share it.
 #[derive(Debug, Default)]
@@ -18,8 +22,10 @@ pub struct Heartbeat {
     polled_at: AtomicInstant,
     /// The last activity that is known to be confirmed.
     leased_at: AtomicInstant,
-    /// The first activity after `leased_at`. The last activity would not do: that of a busy session is never confirmed yet.
-    unconfirmed_at: AtomicInstant,
+    /// Some requests after `leased_at`, in no order. The last activity would not do: that of a busy session is never confirmed yet.
+    unconfirmed_at: [AtomicInstant; UNCONFIRMED_MAX],
+    /// The session has ended at the leader, so confirmations no longer apply to it.
+    is_frozen: AtomicBool,
     /// The timeout in the session's createSession txn, which is all that a new leader knows, ms. 0: the session needs no lease.
     logged_timeout_ms: AtomicU32,
     /// The last txn when the session began as a local one, which the log does not show. Otherwise 0.
@@ -71,7 +77,9 @@ impl Heartbeat {
     /// Begins a lease: the session's timeout starts at `from` or later, under every leader.
     pub fn grant_lease(&self, from: Instant, logged_timeout: SessionTimeout) {
         self.leased_at.store(from, Relaxed);
-        self.unconfirmed_at.store(from, Relaxed);
+        for request_at in &self.unconfirmed_at {
+            request_at.store(from, Relaxed);
+        }
         self.logged_timeout_ms.store(logged_timeout.0.max(1).cast_unsigned(), Relaxed);
     }
 
@@ -86,11 +94,33 @@ impl Heartbeat {
         };
         let end = self.lease_end(confirmed_at, timeout);
         let at = self.note_request(now);
-        // `lease_end` has moved the lease to the activity that is confirmed by now, so this request is the first that is not.
-        if self.unconfirmed_at.load(Relaxed) < confirmed_at {
-            self.unconfirmed_at.store(at, Relaxed);
-        }
+        self.remember(at, confirmed_at, timeout);
         end.is_none_or(|end| now < end)
+    }
+
+    /// Remembers a request in the place of one that `lease_end` has found confirmed, unless a recent one is still unconfirmed.
+    fn remember(&self, at: Instant, confirmed_at: Instant, timeout: SessionTimeout) {
+        let spacing = timeout.duration() / (UNCONFIRMED_MAX as u64 + 1);
+        let mut free = None;
+        for place in &self.unconfirmed_at {
+            let request_at = place.load(Relaxed);
+            if request_at < confirmed_at {
+                free = Some(place);
+            } else if at < request_at + spacing {
+                return;
+            }
+        }
+        if let Some(free) = free {
+            free.store(at, Relaxed);
+        }
+    }
+
+    /// Keeps later confirmations from extending the lease (rule C8 of docs/internals/replication.md). Returns its end.
+    pub fn freeze_lease(&self, confirmed_at: Instant, timeout: SessionTimeout) -> Instant {
+        // The confirmations so far still apply.
+        self.lease_end(confirmed_at, timeout);
+        self.is_frozen.store(true, Relaxed);
+        self.lease_end(confirmed_at, timeout).unwrap_or(Instant::MAX)
     }
 
     /// The earliest time at which this leader or a later one can expire the session; `None` if it needs no lease.
@@ -99,14 +129,16 @@ impl Heartbeat {
         if logged_timeout == Millis::ZERO {
             return None;
         }
-        let heard_at = self.heard_at();
-        let unconfirmed_at = self.unconfirmed_at.load(Relaxed);
-        // The lease moves to the latest known activity that is confirmed by now.
         let mut leased_at = self.leased_at.load(Relaxed);
-        if heard_at < confirmed_at {
-            leased_at = leased_at.max(heard_at);
-        } else if unconfirmed_at < confirmed_at {
-            leased_at = leased_at.max(unconfirmed_at);
+        if self.is_frozen.load(Relaxed) {
+            return Some(leased_at + timeout.duration().min(logged_timeout));
+        }
+        // The lease moves to the latest known activity that is confirmed by now.
+        for active_at in self.unconfirmed_at.iter().chain([&self.heard_at]) {
+            let active_at = active_at.load(Relaxed);
+            if active_at < confirmed_at {
+                leased_at = leased_at.max(active_at);
+            }
         }
         self.leased_at.store(leased_at, Relaxed);
         let under_this_leader = leased_at + timeout.duration();
@@ -143,6 +175,25 @@ mod tests {
         for every_ms in [1, 100, 1333, 3999] {
             assert_eq!(first_refusal(&leased(SessionTimeout(4000)), every_ms, u64::MAX - 1), None, "{every_ms}");
         }
+    }
+
+    #[test]
+    fn confirmations_may_be_late_by_two_thirds_of_the_timeout() {
+        for every_ms in [1, 100, 700, 1333] {
+            let heartbeat = leased(SessionTimeout(4000));
+            let is_answered = |now| heartbeat.renew(at(now), Some(at(now) - Millis(2600)), SessionTimeout(4000));
+            assert!((0..60_000).step_by(every_ms).all(is_answered), "{every_ms}");
+        }
+    }
+
+    #[test]
+    fn a_frozen_lease_keeps_the_earlier_confirmations_and_takes_no_later_ones() {
+        let heartbeat = leased(SessionTimeout(4000));
+        heartbeat.renew(at(1000), Some(at(900)), SessionTimeout(4000));
+        heartbeat.renew(at(2500), Some(at(900)), SessionTimeout(4000));
+        assert_eq!(heartbeat.freeze_lease(at(2000), SessionTimeout(4000)), at(5000));
+        assert!(heartbeat.renew(at(4999), Some(at(4900)), SessionTimeout(4000)));
+        assert!(!heartbeat.renew(at(5000), Some(at(5000)), SessionTimeout(4000)));
     }
 
     #[test]

@@ -32,7 +32,7 @@ use crate::events::Event;
 use crate::metrics::BasicSummary;
 use crate::replication::zab::{
     Election, Ensemble, EpochHistory, HistoryState, LeaderMessage, LearnerInfo, Oracle, Packet, PeerFeatures,
-    StateSummary,
+    StateSummary, Support,
 };
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::{Epoch, LinkId, Sid, Zxid};
@@ -242,6 +242,7 @@ impl Learner {
     /// Ends the role.
     pub(super) fn leave(&self, peer: &mut PeerState) {
         peer.outbox.close_leader();
+        peer.config.metrics.lag.forget();
         if self.serving().is_some_and(|serving| serving.observers.is_some()) {
             Observers::leave(peer);
         }
@@ -301,8 +302,13 @@ impl Learner {
     /// docs/internals/replication.md).
     pub(super) fn check_support(&self, election: &Election) -> Outcome {
         let is_waiting = matches!(self.phase, LearnerPhase::Connecting | LearnerPhase::AwaitingEpoch);
-        // A server that still means to lead has the same vote as this one: its own ID.
-        if is_waiting && !election.is_supporter(self.leader) {
+        let has_withdrawn = match election.support_of(self.leader) {
+            Support::Present => false,
+            // The end of an election connection alone says nothing about the leader. One that has stopped refuses its quorum port too.
+            Support::Disconnected => self.dialling.has_failed(),
+            Support::Absent => true,
+        };
+        if is_waiting && has_withdrawn {
             return Err(Leave::because(format!("server {} was elected but is not leading", self.leader.0)));
         }
         Ok(())

@@ -603,7 +603,7 @@ impl Leader {
             }
             learner.note_missing_ack(now.instant, last_proposal);
             if learner.is_forwarded_to() && learner.is_observer() {
-                peer.outbox.send_to_learner(*link, &self.confirmation.ping());
+                learner.send_ping(&mut peer.outbox, &self.confirmation.ping());
             }
             // A learner with a duplicate `myid` is not admitted yet, so its handler does not know its features.
             let features = self.duplicates.get(link).map_or(learner.features, |duplicate| duplicate.info.features);

@@ -170,6 +170,18 @@ impl Clients {
         }
     }
 
+    /// These sessions have ended at the leader, and their txns may be far behind. A lease that still runs is only kept from growing:
+    /// its client may have closed the session, and wait for the response.
+    pub(super) fn end_leases(&self, peer: &mut PeerState, now: Now, ended: &[SessionId]) {
+        for known in ended.iter().filter_map(|session| self.known.get(session)) {
+            let confirmed_at = peer.database.read().confirmed_at().unwrap_or(Instant::ORIGIN);
+            let lease_end = known.heartbeat.freeze_lease(confirmed_at, known.timeout);
+            if lease_end <= now.instant {
+                peer.abort_connection(known.connection);
+            }
+        }
+    }
+
     /// A client asks for a session. Returns true if the leader has to say first whether its old session is valid.
     pub(super) fn connect(
         &mut self,

@@ -46,6 +46,8 @@ pub(super) struct LearnerHandler {
     /// What FOLLOWERINFO or OBSERVERINFO, and its later packets, have shown.
     pub(super) features: PeerFeatures,
     is_observer: bool,
+    /// Whether it takes urgent packets, and has shown that it has got UPTODATE. They must not overtake that.
+    pub(super) takes_urgent: bool,
     /// What its certificate proves.
     pub(super) proof: Proof,
     /// The `myid` that it has told, if that is a valid one.
@@ -113,6 +115,11 @@ impl LearnerHandler {
         if let Packet::Heartbeat(_) | Packet::Cards(_) | Packet::DataLimits(_) = packet {
             self.features = self.features.max(PeerFeatures::V0_2);
         }
+        let shows_that_it_serves = match packet {
+            Packet::Pong { sessions, .. } => !sessions.is_empty(),
+            _ => matches!(packet, Packet::Heartbeat(_)),
+        };
+        self.takes_urgent |= shows_that_it_serves && self.features.takes_urgent_packets();
     }
 
     pub(super) const fn is_observer(&self) -> bool {
@@ -156,6 +163,15 @@ impl LearnerHandler {
             self.held_commits.push(commit.clone());
         } else {
             outbox.send_to_learner(self.link, commit);
+        }
+    }
+
+    /// Sends PING. It must not wait behind txns: leases depend on the answer, and the learner takes silence for a failure.
+    pub(super) fn send_ping(&self, outbox: &mut Outbox, ping: &Packet) {
+        if self.takes_urgent {
+            outbox.send_urgently(self.link, ping);
+        } else {
+            outbox.send_to_learner(self.link, ping);
         }
     }
 

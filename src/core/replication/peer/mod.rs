@@ -206,6 +206,8 @@ pub enum Output {
     Listen(Option<LearnerPort>),
     /// Send these bytes to a learner.
     ToLearner(LinkId, Vec<u8>),
+    /// Send these bytes to a learner between any two packets, ahead of those that still wait. They keep their order among themselves.
+    UrgentToLearner(LinkId, Vec<u8>),
     /// Send a snapshot to a learner: SNAP, this beginning, what a tree walk yields, and the signature. It keeps its place among
     /// the packets before and after it. Completion is reported with [`Input::SnapshotSent`].
     SnapshotToLearner(LinkId, SnapshotStart),
@@ -279,6 +281,7 @@ impl Output {
             Self::Notify(..)
             | Self::Listen(_)
             | Self::ToLearner(..)
+            | Self::UrgentToLearner(..)
             | Self::SnapshotToLearner(..)
             | Self::CloseLearner(_)
             | Self::DuplicateMyid { .. }

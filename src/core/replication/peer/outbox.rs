@@ -10,7 +10,8 @@
 //!    ([`Output::file_work`]). A packet that promises something about the disk is sent only after an input has reported it.
 //! 4. A leader's proposals may leave before its own log has synced them: the disks of all servers work at the same time.
 //! 5. A follower's ACK leaves only after its log has synced the txns that the ACK covers ([`Outbox::ack_when_synced`]).
-//! 6. Packets on one connection keep their order, and a snapshot has its place among them.
+//! 6. Packets on one connection keep their order, and a snapshot has its place among them. Only urgent packets overtake others
+//!    ([`Outbox::send_urgently`]).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
@@ -40,6 +41,8 @@ pub(super) struct Outbox {
     records: Vec<LoggedTxn>,
     /// Encoded packets for each learner that is connected.
     to_learners: BTreeMap<LinkId, Vec<u8>>,
+    /// Encoded packets that overtake those.
+    urgent: BTreeMap<LinkId, Vec<u8>>,
     /// The connection to the leader, or the one that was tried last.
     leader: Option<LinkId>,
     /// Encoded packets for the leader.
@@ -111,6 +114,9 @@ impl Outbox {
         {
             self.outputs.push_back(Output::ToLeader(link, std::mem::take(&mut self.send_to_leader)));
         }
+        while let Some((link, packets)) = self.urgent.pop_first() {
+            self.outputs.push_back(Output::UrgentToLearner(link, packets));
+        }
         for (link, packets) in self.to_learners.iter_mut().filter(|(_, packets)| !packets.is_empty()) {
             self.outputs.push_back(Output::ToLearner(*link, std::mem::take(packets)));
         }
@@ -119,6 +125,7 @@ impl Outbox {
     /// The role has ended: what was not sent yet is void.
     pub(super) fn discard_packets(&mut self) {
         self.to_learners.clear();
+        self.urgent.clear();
         self.send_to_leader.clear();
         self.unsynced.clear();
     }
@@ -131,6 +138,7 @@ impl Outbox {
     /// A learner's connection is gone.
     pub(super) fn learner_gone(&mut self, link: LinkId) {
         self.to_learners.remove(&link);
+        self.urgent.remove(&link);
     }
 
     /// Closes a learner's connection. Packets that were not sent yet are dropped.
@@ -143,6 +151,14 @@ impl Outbox {
     pub(super) fn send_to_learner(&mut self, link: LinkId, packet: &Packet) {
         if let Some(packets) = self.to_learners.get_mut(&link) {
             packet.encode(packets);
+        }
+    }
+
+    /// Sends a packet that keeps sessions alive, and so must not wait behind the txns for a learner that lags. That learner must
+    /// have got UPTODATE (rule C8 of docs/internals/replication.md).
+    pub(super) fn send_urgently(&mut self, link: LinkId, packet: &Packet) {
+        if self.to_learners.contains_key(&link) {
+            packet.encode(self.urgent.entry(link).or_default());
         }
     }
 

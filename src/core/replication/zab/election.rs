@@ -1,4 +1,4 @@
-//! Fast leader election (election.md 4, 5), by the rules E1 to E9 of docs/internals/replication.md.
+//! Fast leader election (election.md 4, 5), by the rules E1 to E10 of docs/internals/replication.md.
 //!
 //! An election only proposes a leader. Safety rests on discovery, so a wrong result costs time and nothing else. A server is
 //! in a [`LeaderSearch`] while it is LOOKING. Afterwards it has a [`Decision`], and keeps track of who else supports that leader,
@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tracing::warn;
 
 use self::decision::Decision;
-pub use self::link::{ElectionLink, LinkStep};
+pub use self::decision::Support;
+pub use self::link::{CallRefusal, ElectionLink, Fit, LinkStep};
 use self::search::{LeaderSearch, QUICK_ATTEMPTS};
 use super::notification::{NOTIFICATION_VERSION, Notification, PeerState, Vote};
 use super::{Ensemble, Membership, OwnHistory, PeerFeatures, Quorums, StateSummary};
@@ -275,8 +276,11 @@ impl Election {
 
     /// Whether a server supports this server's leader, as far as its notifications tell (E7).
     #[must_use]
-    pub fn is_supporter(&self, sid: Sid) -> bool {
-        matches!(&self.phase, Phase::Decided(decision) if decision.is_supporter(sid))
+    pub fn support_of(&self, sid: Sid) -> Support {
+        match &self.phase {
+            Phase::Decided(decision) => decision.support_of(sid),
+            Phase::Paused { .. } | Phase::Looking(_) => Support::Absent,
+        }
     }
 
     /// Whether a server's election port can be reached, as far as this server knows.

@@ -36,7 +36,7 @@ mod short_sid;
 pub use acks::Acks;
 pub use auth_packet::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
 pub use digest_message::DigestMessage;
-pub use election::{Election, ElectionConfig, ElectionLink, LinkStep};
+pub use election::{CallRefusal, Election, ElectionConfig, ElectionLink, Fit, LinkStep, Support};
 pub use ensemble::{Ensemble, EnsembleError};
 pub use ensemble_record::EnsembleRecord;
 pub use epoch_history::{EnsembleId, EpochHistory, EpochStart};
@@ -49,7 +49,9 @@ pub use notification::{
     Notification, PeerState, Vote,
 };
 pub use own_history::{HistoryState, OwnHistory, StateSummary};
-pub use packet::{LearnerInfo, LearnerRequest, Packet, PacketError, Recipient, SNAPSHOT_SIGNATURE, scan_packets};
+pub use packet::{
+    LearnerInfo, LearnerRequest, Packet, PacketError, Recipient, SNAPSHOT_SIGNATURE, first_packets_length, scan_packets,
+};
 pub use packet_decoder::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, StreamError};
 pub use peer_features::PeerFeatures;
 pub use proof::{CertifiedHosts, Proof, Standing, name_matches};

@@ -10,8 +10,8 @@ use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
 use crate::wire::jute::{JuteError, JuteWrite, Parsed, boolean, buffer, fail, int, long, text, vector};
 use crate::wire::proto::OpCode;
 
-/// The protocol version of Apache servers since 3.4. A learner adds 1 from zkd 0.3.0 on, and 2 from 0.4.0 on. Leaders of any kind
-/// accept higher versions.
+/// The protocol version of Apache servers since 3.4. A learner adds 1 from zkd 0.3.0 on, 2 from 0.4.0 on, and 3 from 0.6.0 on.
+/// Leaders of any kind accept higher versions.
 const PROTOCOL_VERSION: i32 = 0x1_0000;
 
 /// Ends a snapshot that is sent to a learner, as a jute string: the snapshot is complete (zab.md 4.1).
@@ -50,8 +50,10 @@ const EXPIRING: i32 = 0x7a6b_6411;
 const UNHEARD: i32 = 0x7a6b_6412;
 const FLUSHED: i32 = 0x7a6b_6413;
 const UNLEASED: i32 = 0x7a6b_6414;
+const CONFIRMED: i32 = 0x7a6b_6415;
+const ENDED: i32 = 0x7a6b_6416;
 
-/// The limit on the data of CARDS, MOVE and UNHEARD, which must not depend on `jute.maxbuffer`, bytes.
+/// The limit on the data of CARDS, MOVE, UNHEARD and ENDED, which must not depend on `jute.maxbuffer`, bytes.
 const OWN_DATA_BYTES_MAX: usize = 512 * 1024;
 
 /// One packet. Leader and learner use some types with different fields; then there is a variant for each.
@@ -192,6 +194,11 @@ pub enum Packet {
     /// Leader to zkd learner: the members that may be serving without leases, each with the time for which it may go on, ms.
     /// Observer master to leader: such an observer has connected.
     Unleased(Vec<(Sid, u64)>),
+    /// Leader to zkd learner, urgent: the same confirmation as the returned [`Packet::Heartbeat`], ahead of the txns that wait.
+    Confirmed(u64),
+    /// Leader to zkd learner, urgent: the learner has reported these sessions as active, but they have ended or are ending. No
+    /// later [`Packet::Confirmed`] applies to them.
+    Ended(Vec<SessionId>),
     /// A packet of an unknown type, which is ignored.
     Unknown(i32),
 }
@@ -406,6 +413,11 @@ impl Packet {
             Self::Move(message) => put(out, MOVE, Zxid(-1), Some(&message.encode())),
             Self::DuplicateMyid => put(out, DUPLICATE_MYID, Zxid(-1), None),
             Self::Heartbeat(ms) => put(out, HEARTBEAT, Zxid(-1), Some(&ms.to_be_bytes())),
+            Self::Confirmed(ms) => put(out, CONFIRMED, Zxid(-1), Some(&ms.to_be_bytes())),
+            Self::Ended(sessions) => {
+                let data: Vec<u8> = sessions.iter().flat_map(|session| session.0.to_be_bytes()).collect();
+                put(out, ENDED, Zxid(-1), Some(&data));
+            }
             Self::LastWrites => put(out, LAST_WRITES, Zxid(-1), Some(&[])),
             Self::DataLimits(limits) => put_members(out, DATA_LIMITS, limits),
             Self::Unleased(members) => put_members(out, UNLEASED, members),
@@ -465,7 +477,7 @@ fn quorum_packet(input: &[u8], field_bytes_max: usize) -> Result<Option<QuorumPa
         return Ok(None);
     }
     let data_length = int_at(input, HEAD);
-    let is_own = matches!(int_at(input, 0), CARDS | MOVE | UNHEARD);
+    let is_own = matches!(int_at(input, 0), CARDS | MOVE | UNHEARD | ENDED);
     check_length(data_length, if is_own { OWN_DATA_BYTES_MAX } else { field_bytes_max })?;
     let data_end = HEAD + 4 + usize::try_from(data_length).unwrap_or(0);
     if input.len() < data_end + 4 {
@@ -577,6 +589,11 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (MOVE, _) => MoveMessage::decode(data).map_or(Packet::Unknown(MOVE), Packet::Move),
         (DUPLICATE_MYID, _) => Packet::DuplicateMyid,
         (HEARTBEAT, _) => Packet::Heartbeat(long(data)?.1.cast_unsigned()),
+        (CONFIRMED, _) => Packet::Confirmed(long(data)?.1.cast_unsigned()),
+        (ENDED, _) => {
+            let sessions = pairs(data, |rest| Ok((rest, ())))?;
+            Packet::Ended(sessions.into_iter().map(|(session, ())| session).collect())
+        }
         (LAST_WRITES, _) => Packet::LastWrites,
         (DATA_LIMITS, _) => Packet::DataLimits(members(data)?),
         (UNLEASED, _) => Packet::Unleased(members(data)?),
@@ -660,7 +677,8 @@ fn info(kind: i32, zxid: Zxid, data: &[u8]) -> Result<LearnerInfo, nom::Err<Jute
         match protocol - PROTOCOL_VERSION {
             0 => PeerFeatures::V0_1First,
             1 => PeerFeatures::V0_3,
-            _ => PeerFeatures::V0_4,
+            2 => PeerFeatures::V0_4,
+            _ => PeerFeatures::V0_6,
         }
     } else {
         PeerFeatures::Apache
@@ -674,7 +692,9 @@ fn put_info(info: &LearnerInfo, out: &mut impl BufMut) {
     if let Some(sid) = info.sid {
         data.long(sid);
         let features = info.features;
-        let added_versions = i32::from(features.has_early_heartbeats()) + i32::from(features.tracks_unleased());
+        let added_versions = i32::from(features.has_early_heartbeats())
+            + i32::from(features.tracks_unleased())
+            + i32::from(features.takes_urgent_packets());
         data.int(PROTOCOL_VERSION + added_versions);
         data.long(info.config_version);
         if info.features.is_zkd() {
@@ -696,6 +716,22 @@ pub fn scan_packets(bytes: &[u8]) -> (u64, Option<Zxid>) {
         }
     }
     (count, last)
+}
+
+/// The length of the first whole packets for a learner that have at least `bytes_min` together, or else of all `bytes`.
+#[must_use]
+pub fn first_packets_length(bytes: &[u8], bytes_min: usize) -> usize {
+    if bytes.len() <= bytes_min {
+        return bytes.len();
+    }
+    let mut end = 0;
+    for (_, length) in whole_packets(bytes) {
+        end += length;
+        if end >= bytes_min {
+            return end;
+        }
+    }
+    bytes.len()
 }
 
 /// The zxid and the length of each complete packet for a learner.

@@ -18,11 +18,13 @@ pub enum PeerFeatures {
     V0_3,
     /// 0.4.0.
     V0_4,
+    /// 0.6.0. Only a learner shows it.
+    V0_6,
 }
 
 impl PeerFeatures {
     /// The features of this server.
-    pub const OWN: Self = Self::V0_4;
+    pub const OWN: Self = Self::V0_6;
 
     /// Whether it runs zkd: it truncates its log correctly, flushes before it acknowledges NEWLEADER, follows HANDOVER, and
     /// does not pause to collect garbage.
@@ -77,5 +79,11 @@ impl PeerFeatures {
     #[must_use]
     pub fn tracks_unleased(self) -> bool {
         self >= Self::V0_4
+    }
+
+    /// Whether it understands CONFIRMED and ENDED, and accepts that these and PINGs overtake other packets.
+    #[must_use]
+    pub fn takes_urgent_packets(self) -> bool {
+        self >= Self::V0_6
     }
 }

@@ -129,6 +129,14 @@ impl World {
 
     // The quorum port.
 
+    pub(crate) fn transmit(&mut self, conn: ConnId, end: usize, bytes: Vec<u8>) {
+        let link = &self.links[conn];
+        if link.open[end] && !bytes.is_empty() {
+            let (from, to) = (link.nodes[end], link.nodes[1 - end]);
+            self.post(from, to, Message::Bytes(conn, bytes));
+        }
+    }
+
     /// A learner's connection request arrives.
     pub(crate) fn learner_connects(&mut self, node: Node, link: LinkId, to: Node, port: LearnerPort) {
         let listens = match self.servers.get(&to) {
@@ -294,7 +302,10 @@ impl World {
     fn print_packet(&mut self, from: Node, to: Node, packet: &Packet) {
         if self.pings
             || !super::scripted_peers::is_probe(packet)
-                && !matches!(packet, Packet::Ping(_) | Packet::Pong { .. } | Packet::Heartbeat(_))
+                && !matches!(
+                    packet,
+                    Packet::Ping(_) | Packet::Pong { .. } | Packet::Heartbeat(_) | Packet::Confirmed(_)
+                )
                 && *packet != Packet::Unleased(Vec::new())
         {
             self.print(format!("{from} -> {to} {}", packet_text::packet(packet)));

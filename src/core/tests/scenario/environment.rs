@@ -11,7 +11,7 @@ use zkd_core::wire::ids::{LinkId, Sid};
 
 use super::connections::Message;
 use super::server::Role;
-use super::support::environment::{ConnId, DiskChange, Environment, Work};
+use super::support::environment::{ConnId, DiskChange, Environment, LEADER_END, LEARNER_END, Work};
 use super::support::executor::OutputExecutor;
 use super::support::member_files::as_saved;
 use super::support::quorum_port::QuorumPort;
@@ -123,11 +123,15 @@ impl Environment for World {
     }
 
     fn send(&mut self, conn: ConnId, end: usize, bytes: Vec<u8>) {
-        let link = &self.links[conn];
-        if link.open[end] && !bytes.is_empty() {
-            let (from, to) = (link.nodes[end], link.nodes[1 - end]);
-            self.post(from, to, Message::Bytes(conn, bytes));
+        let learner = self.links[conn].nodes[LEARNER_END];
+        match self.queued.get_mut(&learner) {
+            Some(queue) if end == LEADER_END => queue.push((conn, bytes)),
+            Some(_) | None => self.transmit(conn, end, bytes),
         }
+    }
+
+    fn send_urgently(&mut self, conn: ConnId, bytes: Vec<u8>) {
+        self.transmit(conn, LEADER_END, bytes);
     }
 
     fn hang_up(&mut self, conn: ConnId, end: usize) {

@@ -45,6 +45,8 @@ pub(crate) fn packet(packet: &Packet) -> String {
         Packet::Move(MoveMessage::Verdict(_, successor)) => format!("MOVE accepted={}", successor.is_ok()),
         Packet::Ping(_) => "PING".to_owned(),
         Packet::Heartbeat(_) => "HEARTBEAT".to_owned(),
+        Packet::Confirmed(_) => "CONFIRMED".to_owned(),
+        Packet::Ended(sessions) => format!("ENDED sessions={}", sessions.len()),
         Packet::DataLimits(limits) => format!("DATALIMITS of {} servers", limits.len()),
         Packet::Digest(DigestMessage::Answer(zxid, _)) => format!("DIGEST at {zxid}"),
         Packet::Pong { sessions, .. } => format!("PING with {} sessions", sessions.len()),

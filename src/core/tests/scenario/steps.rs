@@ -33,6 +33,7 @@
 //! oracle of N says yes|no [for 1 s]    the answer for the process that runs; a yes may expire
 //! hold W of N · release W of N         W does not finish until it is released: flush, snapshot, read
 //! hold transfer to N · release transfer to N     a snapshot that is sent to N stops after its first bytes
+//! hold queue to N · release queue to N           N lags: packets for it wait at the server that it learns from, except urgent ones
 //! pause N · resume N                   the process stands still; afterwards its timer fires before it reads anything
 //! hold N -> M · release N -> M         messages from N to M wait
 //! partition 1 2 | 3 · heal             no message gets from one side to the other
@@ -68,7 +69,7 @@ use zkd_core::wire::ids::{Sid, Zxid};
 
 use super::initial_files::{self, zxid, zxids};
 use super::server::Server;
-use super::support::environment::Environment;
+use super::support::environment::{Environment, LEADER_END};
 use super::support::storage::{remove_logs, remove_text_files};
 use super::world::{Node, World};
 
@@ -190,6 +191,16 @@ impl World {
             ["release", "transfer", "to", id] => {
                 let events = self.held_transfers.remove(&node(id)?).ok_or("it is not held")?;
                 events.into_iter().for_each(|event| self.after(1, event));
+                Ok(())
+            }
+            ["hold", "queue", "to", id] => {
+                self.queued.entry(node(id)?).or_default();
+                Ok(())
+            }
+            ["release", "queue", "to", id] => {
+                for (conn, bytes) in self.queued.remove(&node(id)?).ok_or("it is not held")? {
+                    self.transmit(conn, LEADER_END, bytes);
+                }
                 Ok(())
             }
             ["pause", id] => {

@@ -11,6 +11,7 @@ use super::client::Client;
 use super::connections::{Link, Message};
 use super::scripted_peers::ScriptedPeer;
 use super::server::{Server, Settings};
+use super::support::environment::ConnId;
 use super::support::environment::Work;
 use super::support::executor::OutputExecutor;
 use super::warnings;
@@ -53,6 +54,8 @@ pub(crate) struct World {
     pub(crate) notified: BTreeMap<(Node, Node), Vec<u8>>,
     /// Directions that are held, with the messages that wait there.
     pub(crate) held: BTreeMap<(Node, Node), Vec<Message>>,
+    /// Learners that lag, with the packets that wait for them.
+    pub(crate) queued: BTreeMap<Node, Vec<(ConnId, Vec<u8>)>>,
     /// Learners whose snapshot is held on the network, with the work that would send the rest.
     pub(crate) held_transfers: BTreeMap<Node, Vec<Event>>,
     /// Servers whose process stands still, with the events that wait for it.
@@ -80,6 +83,7 @@ impl World {
             connected_for_elections: BTreeSet::new(),
             notified: BTreeMap::new(),
             held: BTreeMap::new(),
+            queued: BTreeMap::new(),
             held_transfers: BTreeMap::new(),
             paused: BTreeMap::new(),
             watched: BTreeSet::new(),

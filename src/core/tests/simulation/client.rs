@@ -164,6 +164,8 @@ impl World {
         let pause = self.random.u64(0..self.plan.think * 2).max(500);
         self.schedule.at(self.now + pause, Event::Client { client: number });
         let (now, is_away) = (self.now, self.are_clients_away());
+        // This applies until a server has told it a timeout. A new session takes two round trips between servers, or more.
+        let timeout_min = ms(300) + 8 * self.plan.distance.longest_round_trip();
         let client = &mut self.clients[number];
         let node = client.node;
         match client.state {
@@ -181,7 +183,7 @@ impl World {
             }
             State::Dialling => {}
             State::SessionRequest(conn) | State::Open(conn) | State::ReadOnly(conn)
-                if now - client.heard_at > client.timeout.max(ms(300)) * 2 / 3 =>
+                if now - client.heard_at > client.timeout.max(timeout_min) * 2 / 3 =>
             {
                 self.leave(node, conn);
             }

@@ -1,10 +1,10 @@
-//! The election port: one connection to each other server, driven by the same `ElectionLink` as `net::election`.
+//! The sockets of the election port. As in `net::election`, `ElectionLink` decides who dials and which connection is kept.
 
 use zkd_core::replication::peer::Input;
 use zkd_core::replication::zab::{
-    ELECTION_HEARTBEAT, ElectionLink, Ensemble, LinkStep, Notification, PeerFeatures, Proof,
+    ELECTION_HEARTBEAT, ElectionLink, Ensemble, Fit, LinkStep, Notification, PeerFeatures, Proof,
 };
-use zkd_core::time::Millis;
+use zkd_core::time::{Instant, Millis};
 use zkd_core::wire::ids::Sid;
 
 use super::plan::{node as node_of, sid};
@@ -12,51 +12,91 @@ use super::schedule::{Event, Purpose, ms};
 use super::support::environment::{ConnId, Environment};
 use super::world::World;
 
+/// Stands for the initial message. The simulator knows who calls.
+const HELLO: &[u8] = b"hello";
+/// Here each ID has one host. The run of `moves` has clones.
+const FIT: Fit = Fit { is_proved: true, is_at_configured_address: true };
+
+/// One end of a connection.
+type Socket = (ConnId, usize);
+
 /// The connection to one other server.
-#[derive(Default)]
 pub(crate) struct ElectionPeer {
     link: ElectionLink,
-    conn: Option<(ConnId, usize)>,
+    conn: Option<Socket>,
     /// Whether sending is already scheduled.
     sending: bool,
 }
 
 impl World {
+    fn election_interval(&self) -> Millis {
+        ElectionLink::interval(Millis(self.plan.peer_timeout_ms))
+    }
+
     fn election_peer(&mut self, node: usize, other: Sid) -> &mut ElectionPeer {
-        self.process(node).election.entry(other).or_default()
+        let interval = self.election_interval();
+        self.process(node).election.entry(other).or_insert_with(|| ElectionPeer {
+            link: ElectionLink::new(sid(node), other, interval),
+            conn: None,
+            sending: false,
+        })
+    }
+
+    /// The machine at one end of a connection, and the server at the other.
+    fn sides(&self, (conn, end): Socket) -> (usize, Sid) {
+        let ends = &self.network.conns[conn].ends;
+        (ends[end].node, sid(ends[1 - end].node))
     }
 
     /// Sends a notification to another server. It replaces an older one that is not sent yet.
     pub(crate) fn send_notification(&mut self, node: usize, to: Sid, notification: &Notification) {
-        self.drive_link(node, to, |link| link.notify(notification));
+        let present = self.election_peer(node, to).conn.map(|_| FIT);
+        self.drive_link(node, to, None, |link, now| link.notify(now, notification, present));
     }
 
-    fn drive_link(&mut self, node: usize, to: Sid, change: impl FnOnce(&mut ElectionLink) -> LinkStep) {
-        let peer = self.election_peer(node, to);
-        match change(&mut peer.link) {
-            LinkStep::Wait => {}
-            LinkStep::Dial => self.connect(node, node_of(to), Purpose::Election),
-            LinkStep::Send => self.plan_notify(node, to),
-            LinkStep::Close => {
-                let (conn, end) = peer.conn.take().expect("only a connection has intervals");
-                self.close_end(conn, end);
-                self.link_lost(node, to, true);
+    /// Reports an event to a link, and carries out its steps. `new` is closed unless the link keeps it.
+    fn drive_link(
+        &mut self,
+        node: usize,
+        to: Sid,
+        mut new: Option<Socket>,
+        report: impl FnOnce(&mut ElectionLink, Instant),
+    ) {
+        let now = self.clock(node).instant;
+        report(&mut self.election_peer(node, to).link, now);
+        while let Some(step) = self.election_peer(node, to).link.poll_step() {
+            match step {
+                LinkStep::Dial => self.connect(node, node_of(to), Purpose::Election),
+                LinkStep::Send => self.plan_notify(node, to),
+                LinkStep::Close => {
+                    let (conn, end) = self.election_peer(node, to).conn.take().expect("only a connection is closed");
+                    self.close_end(conn, end);
+                }
+                LinkStep::Keep => {
+                    let socket = new.take().expect("only a new connection is kept");
+                    self.election_peer(node, to).conn = Some(socket);
+                    self.plan_interval(socket);
+                }
+                LinkStep::Report { is_reachable } => self.give(node, Input::Reachable { server: to, is_reachable }),
             }
+        }
+        if let Some((conn, end)) = new {
+            self.close_end(conn, end);
         }
     }
 
-    fn plan_interval(&mut self, conn: ConnId, end: usize) {
-        let at = self.now + ms(ElectionLink::interval(Millis(self.plan.peer_timeout_ms)).0);
+    fn plan_interval(&mut self, (conn, end): Socket) {
+        let at = self.now + ms(self.election_interval().0);
         self.schedule.at(at, Event::ElectionInterval { conn, end });
     }
 
     pub(crate) fn election_interval_ended(&mut self, conn: ConnId, end: usize) {
-        let ends = &self.network.conns[conn].ends;
-        let (node, other) = (ends[end].node, sid(ends[1 - end].node));
-        if ends[end].open && self.runs(node, ends[end].boot) {
-            self.plan_interval(conn, end);
+        let (node, other) = self.sides((conn, end));
+        let own_end = &self.network.conns[conn].ends[end];
+        if own_end.open && self.runs(node, own_end.boot) {
+            self.plan_interval((conn, end));
             if !self.servers[node].paused {
-                self.drive_link(node, other, ElectionLink::interval_ended);
+                self.drive_link(node, other, None, ElectionLink::interval_ended);
             }
         }
     }
@@ -78,36 +118,33 @@ impl World {
         }
     }
 
+    /// The caller has a new connection. The other server learns of it from the hello.
     pub(crate) fn election_connected(&mut self, conn: ConnId) {
-        for end in [0, 1] {
-            let ends = &self.network.conns[conn].ends;
-            let (node, other) = (ends[end].node, sid(ends[1 - end].node));
-            let peer = self.election_peer(node, other);
-            if end == 0 {
-                peer.link.dial_ended();
-            }
-            let old = peer.conn.replace((conn, end));
-            peer.link.connected();
-            self.plan_interval(conn, end);
-            if let Some((old, old_end)) = old {
-                self.close_end(old, old_end);
-            }
-            self.give(node, Input::Reachable { server: other, is_reachable: true });
+        let (node, other) = self.sides((conn, 0));
+        self.send_bytes(conn, 0, HELLO.to_vec());
+        self.drive_link(node, other, Some((conn, 0)), ElectionLink::dial_succeeded);
+        if self.is_apache(node) && self.election_peer(node, other).conn.is_none() {
+            // Apache does not remember that it has asked for a call back, and asks again with each message.
+            self.process(node).election.remove(&other);
         }
     }
 
     pub(crate) fn election_bytes(&mut self, conn: ConnId, end: usize, bytes: &[u8]) {
-        let ends = &self.network.conns[conn].ends;
-        let (node, from) = (ends[end].node, sid(ends[1 - end].node));
+        let (node, from) = self.sides((conn, end));
+        if bytes == HELLO {
+            let present = self.election_peer(node, from).conn.map(|_| FIT);
+            let called = |link: &mut ElectionLink, now| link.called(now, FIT, present).expect("there are no clones");
+            return self.drive_link(node, from, Some((conn, end)), called);
+        }
         let body = bytes::Bytes::copy_from_slice(&bytes[4..]);
         if *body == *ELECTION_HEARTBEAT {
-            return self.election_peer(node, from).link.heard(None);
+            return self.drive_link(node, from, None, |link, now| link.heard(now, None));
         }
         let mut notification = Notification::decode(&body).expect("a notification that was just encoded");
         if self.plan.is_older(node) || self.plan.is_older(node_of(from)) || self.is_apache(node) {
             notification.features = PeerFeatures::Apache;
         }
-        self.election_peer(node, from).link.heard(Some(&notification));
+        self.drive_link(node, from, None, |link, now| link.heard(now, Some(&notification)));
         self.give(node, Input::Notified(from, notification, Proof::Unchecked));
     }
 
@@ -119,22 +156,15 @@ impl World {
     }
 
     pub(crate) fn election_lost(&mut self, conn: ConnId, end: usize) {
-        let ends = &self.network.conns[conn].ends;
-        let (node, other) = (ends[end].node, sid(ends[1 - end].node));
-        let peer = self.election_peer(node, other);
-        if peer.conn.take_if(|(known, _)| *known == conn).is_some() {
-            self.link_lost(node, other, false);
+        let (node, other) = self.sides((conn, end));
+        if self.election_peer(node, other).conn == Some((conn, end)) {
+            self.drive_link(node, other, None, |link, now| link.lost(now, false));
         }
     }
 
-    fn link_lost(&mut self, node: usize, other: Sid, is_network_failure: bool) {
-        self.give(node, Input::Reachable { server: other, is_reachable: false });
-        self.drive_link(node, other, |link| link.lost(is_network_failure));
-    }
-
     pub(crate) fn election_refused(&mut self, node: usize, to: usize) {
-        if self.servers[node].process.is_some() && !self.election_peer(node, sid(to)).link.dial_ended() {
-            self.give(node, Input::Reachable { server: sid(to), is_reachable: false });
+        if self.servers[node].process.is_some() {
+            self.drive_link(node, sid(to), None, |link, _| link.dial_failed());
         }
     }
 }

@@ -11,7 +11,7 @@ use zkd_core::wire::ids::{LinkId, Sid, Zxid};
 use super::plan::node as node_of;
 use super::schedule::{Event, Purpose, Us, ms};
 use super::server::Death;
-use super::support::environment::{ConnId, DiskChange, Environment, Work};
+use super::support::environment::{ConnId, DiskChange, Environment, LEADER_END, Work};
 use super::support::member_files::as_saved;
 use super::support::quorum_port::QuorumPort;
 use super::support::storage::Storage;
@@ -125,7 +125,9 @@ impl Environment for World {
                 }
             }
             Output::MembershipChanged(members) => self.invariants.members_stored(node, members.committed()),
-            Output::ToLearner(link, bytes) => self.invariants.sent_to_learner(node, *link, bytes),
+            Output::ToLearner(link, bytes) | Output::UrgentToLearner(link, bytes) => {
+                self.invariants.sent_to_learner(node, *link, bytes);
+            }
             Output::ToLeader(link, bytes) if self.quorum_port(node).leader_conn(*link).is_some() => {
                 self.invariants.sent_to_leader(node, bytes);
             }
@@ -196,7 +198,15 @@ impl Environment for World {
     }
 
     fn send(&mut self, conn: ConnId, end: usize, bytes: Vec<u8>) {
-        self.send_bytes(conn, end, bytes);
+        if end == LEADER_END {
+            self.queue_for_learner(conn, bytes);
+        } else {
+            self.send_bytes(conn, end, bytes);
+        }
+    }
+
+    fn send_urgently(&mut self, conn: ConnId, bytes: Vec<u8>) {
+        self.send_bytes(conn, LEADER_END, bytes);
     }
 
     fn hang_up(&mut self, conn: ConnId, end: usize) {

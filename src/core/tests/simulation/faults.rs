@@ -36,6 +36,7 @@ enum Fault {
     Foreign,
     Migrate,
     Freeze,
+    Lag,
     Visit,
 }
 
@@ -114,6 +115,10 @@ impl World {
                 self.migrate(node);
             }
             Fault::Freeze => self.freeze_leader(),
+            Fault::Lag => {
+                let node = self.random.usize(..self.servers.len());
+                self.begin_lag(node);
+            }
             Fault::Visit => self.visit(),
             Fault::AllDown => {
                 for node in 0..self.servers.len() {
@@ -225,6 +230,7 @@ impl World {
             (weights.migrate, Fault::Migrate),
             (weights.freeze, Fault::Freeze),
             (weights.visit, Fault::Visit),
+            (weights.lag, Fault::Lag),
         ];
         let total: u32 = table.iter().map(|(weight, _)| weight).sum();
         if total == 0 {

@@ -75,7 +75,12 @@ impl World {
                 || server.stalled
                 || server.process.as_ref().is_some_and(|process| process.back_pressure.is_paused())
         };
-        if is_new || !self.network.is_healthy() || self.hung_disk.is_some() || self.servers.iter().any(is_delayed) {
+        if is_new
+            || !self.network.is_healthy()
+            || self.has_lag()
+            || self.hung_disk.is_some()
+            || self.servers.iter().any(is_delayed)
+        {
             self.locks.delayed_at = self.now;
         }
     }

@@ -5,10 +5,11 @@
 
 use std::collections::VecDeque;
 
+use zkd_core::replication::peer::Input;
 use zkd_core::wire::ids::LinkId;
 
 use super::schedule::{Event, Purpose, Us, ms};
-use super::support::environment::ConnId;
+use super::support::environment::{ConnId, Environment};
 use super::world::World;
 
 /// What a connection transports.
@@ -114,7 +115,11 @@ impl World {
     fn latency(&mut self, from: usize, to: usize) -> Us {
         let mean = self.plan.latency;
         let extra = self.network.slow[from * self.network.nodes + to] + self.slowness.of_link(from, to);
-        mean / 4 + self.random.u64(0..=mean * 3 / 2) + extra + 1
+        mean / 4 + self.random.u64(0..=mean * 3 / 2) + self.plan.distance.one_way(from, to) + extra + 1
+    }
+
+    fn round_trip(&mut self, from: usize, to: usize) -> Us {
+        self.latency(from, to) + self.latency(to, from)
     }
 
     fn dial_timeout(&mut self, from: usize, purpose: Purpose) -> Us {
@@ -124,7 +129,7 @@ impl World {
     /// Begins to connect. The result is an event.
     pub(crate) fn connect(&mut self, from: usize, to: usize, purpose: Purpose) {
         let boot = self.boot_of(from);
-        let at = self.now + self.latency(from, to) + self.latency(to, from) + self.slowness.of_connect(from);
+        let at = self.now + self.round_trip(from, to) + self.slowness.of_connect(from);
         let until = self.now + self.dial_timeout(from, purpose);
         if matches!(purpose, Purpose::Follow(..)) && at > until {
             return self.schedule.at(until, Event::DialFailed { from, boot, to, purpose });
@@ -132,7 +137,19 @@ impl World {
         self.schedule.at(at, Event::Dialled { from, boot, to, purpose });
     }
 
+    /// TCP has connected, unless the other machine is out of reach or refuses.
     pub(crate) fn dialled(&mut self, from: usize, boot: u32, to: usize, purpose: Purpose) {
+        let round_trips = if purpose == Purpose::Client { 0 } else { self.plan.distance.handshake_round_trips };
+        let is_accepted = self.network.is_open(from, to) && self.accepts(to, purpose);
+        if round_trips == 0 || !is_accepted {
+            return self.secured(from, boot, to, purpose);
+        }
+        let at = self.now + round_trips * self.round_trip(from, to);
+        self.schedule.at(at, Event::Secured { from, boot, to, purpose });
+    }
+
+    /// All handshakes have ended, unless the other machine is out of reach or refuses.
+    pub(crate) fn secured(&mut self, from: usize, boot: u32, to: usize, purpose: Purpose) {
         if self.boot_of(from) != boot {
             return;
         }
@@ -141,26 +158,37 @@ impl World {
             self.schedule.at(at, Event::DialFailed { from, boot, to, purpose });
             return;
         }
-        if !self.accepts(to, purpose) {
-            if self.plan.has_proxies {
-                self.accepted_by_proxy(from, to, purpose);
-                let at = self.now + self.latency(to, from);
-                self.schedule.at(at, Event::DialFailed { from, boot, to, purpose });
-            } else {
-                self.dial_failed(from, to, purpose);
-            }
-            return;
+        if self.accepts(to, purpose) {
+            let conn = self.open(from, to, purpose);
+            return self.connected(conn, purpose);
         }
+        if !self.plan.has_proxies {
+            return self.dial_failed(from, to, purpose);
+        }
+        // A proxy has accepted the connection, and closes it because nothing listens behind it.
+        if purpose == Purpose::Election {
+            let conn = self.open(from, to, purpose);
+            self.close_end(conn, 1);
+            return self.connected(conn, purpose);
+        }
+        if let Purpose::Follow(link, ..) = purpose {
+            self.give(from, Input::LeaderConnected(link));
+        }
+        let at = self.now + self.latency(to, from);
+        self.schedule.at(at, Event::DialFailed { from, boot, to, purpose });
+    }
+
+    fn open(&mut self, from: usize, to: usize, purpose: Purpose) -> ConnId {
         let kind = match purpose {
             Purpose::Election => ConnectionKind::Election,
             Purpose::Follow(link, ..) => ConnectionKind::Quorum(link, self.process(to).quorum_port.next_link()),
             Purpose::Client => ConnectionKind::Client,
         };
         let end = |node, boot| End { node, boot, open: true };
-        let ends = [end(from, boot), end(to, self.boot_of(to))];
+        let ends = [end(from, self.boot_of(from)), end(to, self.boot_of(to))];
         let conn = self.network.conns.len();
         self.network.conns.push(Connection { kind, ends, streams: [ByteStream::default(), ByteStream::default()] });
-        self.connected(conn, purpose);
+        conn
     }
 
     /// Sends bytes from one end, in one chunk or several.

@@ -6,6 +6,7 @@ use zkd_core::replication::zab::{ElectionConfig, Ensemble};
 use zkd_core::time::Millis;
 use zkd_core::wire::ids::Sid;
 
+use super::distance::Distance;
 use super::older_peers::OlderPeers;
 use super::schedule::{Us, ms};
 
@@ -37,6 +38,7 @@ pub(crate) struct FaultWeights {
     pub(crate) foreign: u32,
     pub(crate) migrate: u32,
     pub(crate) freeze: u32,
+    pub(crate) lag: u32,
     /// If this is not 0, clients are away between their visits.
     pub(crate) visit: u32,
 }
@@ -166,6 +168,8 @@ pub(crate) struct Plan {
     pub(crate) snapshot_txns: u64,
     /// The mean latency of the network.
     pub(crate) latency: Us,
+    /// What the connections between servers take beyond that.
+    pub(crate) distance: Distance,
     /// The mean duration of a flush.
     pub(crate) flush: Us,
     /// The mean time between two requests of a client.
@@ -252,6 +256,7 @@ impl Plan {
             foreign: 0,
             migrate: 0,
             freeze: 0,
+            lag: 0,
             visit: 0,
         };
         let mut plan = Self {
@@ -282,6 +287,7 @@ impl Plan {
             snapshot_txns: *pick(random, &[8, 30, 100, 10_000]),
             // The shortest timeout is one tick. A handshake, with its flushes, has to fit into that.
             latency: scaled(random, 100, ms(tick_ms) / 25),
+            distance: Distance::default(),
             flush: scaled(random, 50, ms(tick_ms) / 25),
             think: ms(tick_ms) * random.u64(1..10) / 10,
             padded: random.bool(),
@@ -326,6 +332,11 @@ impl Plan {
         if extra.u32(0..3) > 0 && is_plain && plan.weights.bit_rot == 0 {
             plan.add_apache_members(extra);
         }
+        plan.add_distance(extra);
+        // C7 assumes that no packet for a member without leases is delayed.
+        if extra.u32(0..4) == 0 && !plan.has_members_without_leases() {
+            plan.weights.lag = extra.u32(2..=16);
+        }
         plan
     }
 
@@ -360,7 +371,7 @@ impl Plan {
     /// A summary in one line.
     pub(crate) fn line(&self) -> String {
         format!(
-            "{} voters, {} observers{}, {} outside{}, {} clients, tick {} ms, window {} txns, snapshot every {}, network {} us, flush {} us, \
+            "{} voters, {} observers{}, {} outside{}, {} clients, tick {} ms, window {} txns, snapshot every {}, network {} us, {:?}, flush {} us, \
              {:?}, peer timeout {} ms, {:?}, {:?}, Apache {:?}, limits {:?}{}{}{}{}{}{}{}{}",
             self.voters,
             self.observers,
@@ -372,6 +383,7 @@ impl Plan {
             self.history_txns,
             self.snapshot_txns,
             self.latency,
+            self.distance,
             self.flush,
             self.timing,
             self.peer_timeout_ms,

@@ -21,6 +21,7 @@ impl World {
                     && self.servers.iter().any(|server| server.is_standalone || server.boots == 0) => {}
             Phase::Faults => {
                 self.network.speed_up();
+                self.end_lag();
                 self.return_own_directory();
                 self.begin_survival();
             }
@@ -31,6 +32,7 @@ impl World {
                 }
             }
             Phase::Calm => {
+                self.check_rejoining();
                 if self.is_healed() {
                     self.stop_clients();
                 }
@@ -63,6 +65,7 @@ impl World {
 
     fn end_faults(&mut self) {
         self.enter(Phase::Calm);
+        self.expect_rejoining();
         self.heal();
         (0..self.servers.len()).for_each(|node| self.revive(node));
         self.clients.iter_mut().for_each(|client| client.served = 0);

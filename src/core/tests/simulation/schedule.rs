@@ -40,6 +40,10 @@ pub(crate) enum Event {
     Broken { conn: ConnId, end: usize },
     /// A connection request has reached the other machine.
     Dialled { from: usize, boot: u32, to: usize, purpose: Purpose },
+    /// The TLS handshake after it has ended.
+    Secured { from: usize, boot: u32, to: usize, purpose: Purpose },
+    /// Packets for a learner that lags leave their queue.
+    Dequeue { conn: ConnId },
     /// A connection request has failed.
     DialFailed { from: usize, boot: u32, to: usize, purpose: Purpose },
     /// A server handles the inputs in its inbox.
@@ -85,6 +89,8 @@ pub(crate) enum FaultEnd {
     Partition,
     /// Slow links.
     Slow,
+    /// A learner's lag.
+    Lag,
     /// A stalled disk.
     Stall(usize),
     /// A full disk.

@@ -68,9 +68,10 @@ impl World {
         let timing = self.plan.timing;
         let limits = [timing.init_limit, timing.sync_limit, timing.connect_limit];
         let limit = ms(self.plan.tick_ms) * u64::from(limits.into_iter().filter(|ticks| *ticks > 0).min().unwrap_or(1));
-        // An ACK takes two messages and up to two flushes.
+        // An ACK takes two messages and up to two flushes. A connection takes two more messages for each round of its handshakes.
+        let message_part = 8 * (1 + self.plan.distance.handshake_round_trips);
         let [disk, message, connect] =
-            [5, 8, 5].map(|part| Delay::draw(&mut self.random, self.servers.len(), limit / part));
+            [5, message_part, 5].map(|part| Delay::draw(&mut self.random, self.servers.len(), limit / part));
         self.slowness = Slowness { disk, message, connect, after: Some(epoch) };
         self.trace(|world| format!("{:?}", world.slowness));
         self.die(leader, Death::Kill);

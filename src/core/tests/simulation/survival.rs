@@ -92,6 +92,7 @@ impl World {
             + ms(tick_ms * u64::from(limits) + resend_ms)
             + each_candidate * self.servers.len() as u64
             + self.slowness.allowance()
+            + self.plan.distance.allowance()
             + self.hung_disk_allowance()
             + ms(apache_ms)
     }

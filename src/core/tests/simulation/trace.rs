@@ -38,6 +38,9 @@ pub(crate) fn output_line(server: &str, output: &Output) -> String {
     let text = match output {
         Output::Append(txns) => format!("append {:?}", txns.iter().map(|(zxid, _)| *zxid).collect::<Vec<_>>()),
         Output::ToLearner(link, bytes) => format!("to learner {}: {}", link.0, packets(bytes, Recipient::Learner)),
+        Output::UrgentToLearner(link, bytes) => {
+            format!("urgently to learner {}: {}", link.0, packets(bytes, Recipient::Learner))
+        }
         Output::ToLeader(_, bytes) => format!("to the leader: {}", packets(bytes, Recipient::Leader)),
         Output::WriteSnapshot(start) => format!("snapshot {} walk {}", start.zxid, start.snapshot.0),
         Output::SnapshotToLearner(link, start) => format!("database {} to learner {}", start.zxid, link.0),

@@ -9,11 +9,13 @@ use super::client::{Client, Kept};
 use super::hung_disk::{HungDisk, MAINTENANCE_TICKS};
 use super::invariants::Invariants;
 use super::invariants::persistent_watches::CommitTimes;
+use super::lag::Lag;
 use super::locks::Locks;
 use super::network::{ConnectionKind, Network};
 use super::operations::RunningChange;
 use super::oracle::Oracle;
 use super::plan::{Plan, sid};
+use super::rejoining::Rejoining;
 use super::requests::ANCHOR;
 use super::schedule::{Event, FaultEnd, Purpose, Schedule, Us, ms};
 use super::server::{Process, Server};
@@ -58,6 +60,8 @@ pub(crate) struct World {
     pub(crate) oracle: Oracle,
     pub(crate) survival: Survival,
     pub(crate) slowness: Slowness,
+    pub(crate) lag: Lag,
+    pub(crate) rejoining: Rejoining,
     pub(crate) hung_disk: Option<HungDisk>,
     /// The server that stays down until the faults end.
     pub(crate) in_maintenance: Option<usize>,
@@ -104,6 +108,8 @@ impl World {
             oracle: Oracle::default(),
             survival: Survival::default(),
             slowness: Slowness::default(),
+            lag: Lag::default(),
+            rejoining: Rejoining::default(),
             hung_disk: None,
             in_maintenance: None,
             visit_until: 0,
@@ -166,6 +172,8 @@ impl World {
             Event::Release { conn, from_end } => self.release(conn, from_end),
             Event::Broken { conn, end } => self.time_out(conn, end),
             Event::Dialled { from, boot, to, purpose } => self.dialled(from, boot, to, purpose),
+            Event::Secured { from, boot, to, purpose } => self.secured(from, boot, to, purpose),
+            Event::Dequeue { conn } => self.dequeue(conn),
             Event::DialFailed { from, boot, to, purpose } => {
                 if self.boot_of(from) == boot {
                     self.dial_failed(from, to, purpose);
@@ -187,6 +195,7 @@ impl World {
             Event::FaultEnds(FaultEnd::Partition) if self.phase == Phase::Survival => {}
             Event::FaultEnds(FaultEnd::Partition) => self.heal(),
             Event::FaultEnds(FaultEnd::Slow) => self.network.speed_up(),
+            Event::FaultEnds(FaultEnd::Lag) => self.end_lag(),
             Event::FaultEnds(FaultEnd::Stall(node)) => self.servers[node].stalled = false,
             Event::FaultEnds(FaultEnd::Full(node)) => self.servers[node].disk.set_full(false),
             Event::FaultEnds(FaultEnd::Foreign) => self.return_own_directory(),
@@ -274,15 +283,6 @@ impl World {
             ConnectionKind::Quorum(..) => self.quorum_lost(conn, end),
             ConnectionKind::Client if end == 0 => self.client_lost(conn),
             ConnectionKind::Client => self.server_lost_client(conn),
-        }
-    }
-
-    /// A proxy has accepted a connection to a port at which nothing listens.
-    pub(crate) fn accepted_by_proxy(&mut self, from: usize, to: usize, purpose: Purpose) {
-        match purpose {
-            Purpose::Election => self.give(from, Input::Reachable { server: sid(to), is_reachable: true }),
-            Purpose::Follow(link, ..) => self.give(from, Input::LeaderConnected(link)),
-            Purpose::Client => {}
         }
     }
 

@@ -134,6 +134,11 @@ pub(crate) trait Environment: Sized {
         panic!("this server is no member of an ensemble");
     }
 
+    /// Sends packets to a learner, ahead of any that wait because it lags.
+    fn send_urgently(&mut self, conn: ConnId, bytes: Vec<u8>) {
+        self.send(conn, LEADER_END, bytes);
+    }
+
     /// Closes one end of a quorum connection.
     fn hang_up(&mut self, _conn: ConnId, _end: usize) {
         panic!("this server is no member of an ensemble");

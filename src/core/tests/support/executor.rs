@@ -128,6 +128,7 @@ pub(crate) trait OutputExecutor: Environment {
             Output::Notify(to, notification) => self.notify(node, to, &notification),
             Output::Listen(port) => self.listen(node, port),
             Output::ToLearner(link, bytes) => self.send_to_learner(node, link, Message::Bytes(bytes)),
+            Output::UrgentToLearner(link, bytes) => self.send_urgent_packets(node, link, bytes),
             Output::SnapshotToLearner(link, start) => self.send_to_learner(node, link, Message::Database(start)),
             Output::CloseLearner(link) => self.close_learner(node, link),
             Output::Dial { link, server: to, port, timeout } => self.dial_leader(node, link, to, port, timeout),

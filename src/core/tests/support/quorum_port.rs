@@ -129,6 +129,14 @@ pub(crate) trait QuorumPortExecutor: Environment {
         }
     }
 
+    fn send_urgent_packets(&mut self, node: Self::Node, link: LinkId, bytes: Vec<u8>) {
+        if let Some(learner) = self.quorum_port(node).learners.get(&link) {
+            assert!(learner.sending.is_none(), "urgent packets in the middle of a snapshot");
+            let conn = learner.conn;
+            self.send_urgently(conn, bytes);
+        }
+    }
+
     /// Sends the messages that wait for a learner, up to a database.
     fn send_waiting(&mut self, node: Self::Node, link: LinkId) {
         while let Some(learner) = self.quorum_port(node).learners.get_mut(&link)

@@ -94,7 +94,7 @@ async fn a_new_connection_sends_no_old_votes() {
         "the vote of round 1 was dropped when server 2 connected"
     );
 
-    second.shared.start_connecting(Sid(1), second.shared.servers.lock().entry(Sid(1)).or_default());
+    second.shared.start_connecting(Sid(1), Vec::new());
     reachable(&mut received_by_first, true).await;
     first.notify(Sid(2), &vote_of(3));
     assert_eq!(received_round(&mut received_by_second).await, 3, "the vote of round 2 was sent on the old connection");
@@ -118,7 +118,7 @@ async fn a_clone_does_not_replace_the_connection_from_the_configured_address() {
     let members = members();
     let configured = members.server(Sid(2)).expect("a member").addresses[0].host.parse().expect("an address");
     let elsewhere = IpAddr::from([127, 0, 0, 1]);
-    let (port, mut received) = open(1, &members).await;
+    let (_port, mut received) = open(1, &members).await;
     let mut connections = Vec::new();
     // Behind NAT no connection comes from the configured address, and the newest one applies.
     for (round, ip) in (1..).zip([elsewhere, elsewhere, configured, configured]) {
@@ -127,7 +127,6 @@ async fn a_clone_does_not_replace_the_connection_from_the_configured_address() {
     }
     let _closed_or_reset = vote_from(elsewhere, &members, 5).await.read(&mut [0]).await;
 
-    port.shared.servers.lock().entry(Sid(2)).or_default().connection.as_mut().expect("still open").heard_at = None;
-    let _moved = vote_from(elsewhere, &members, 6).await;
-    assert_eq!(received_round(&mut received).await, 6, "round 5 was refused, and a silent connection is replaced");
+    let _restarted = vote_from(configured, &members, 6).await;
+    assert_eq!(received_round(&mut received).await, 6, "round 5 was refused");
 }

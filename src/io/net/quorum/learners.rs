@@ -26,6 +26,8 @@ use crate::security::tls::{PeerCertificate, Stream};
 use crate::security::wall_clock;
 use crate::sockets::listen::listen_for_servers;
 
+/// An urgent packet cannot overtake what the kernel has queued, which would be megabytes. This much takes 0.1 s at 10 Mbit/s.
+const SOCKET_QUEUE_BYTES: u32 = 128 << 10;
 /// How long to wait after `accept` has failed, and after the first failed attempt to listen. Later attempts wait longer.
 const RETRY: Duration = Duration::from_millis(50);
 /// After n failed attempts to listen, zkd waits n times [`RETRY`], but never more than this many times.
@@ -77,6 +79,7 @@ impl LearnerAcceptor {
         let (acceptor, counted) = (Arc::clone(self), Arc::clone(&unsent));
         let known_by_link = Arc::<OnceLock<KnownLearner>>::default();
         let known = Arc::clone(&known_by_link);
+        crate::platform::limit_unsent(&SockRef::from(&socket), SOCKET_QUEUE_BYTES);
         let to_reset = SockRef::from(&socket).try_clone().ok();
         let sender = Arc::<SharedSender>::default();
         let task_sender = Arc::clone(&sender);

@@ -1,5 +1,6 @@
 //! The sending side of a replication connection: batches of packets, and the whole database for a learner that needs it.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,7 +13,7 @@ use tokio::task::yield_now;
 use zkd_core::database::pipeline::SharedDatabase;
 use zkd_core::database::tree::WalkProgress;
 use zkd_core::replication::peer::{Input, SnapshotStart};
-use zkd_core::replication::zab::{Packet, SNAPSHOT_SIGNATURE, scan_packets};
+use zkd_core::replication::zab::{Packet, SNAPSHOT_SIGNATURE, first_packets_length, scan_packets};
 use zkd_core::wire::ids::{LinkId, SnapshotId};
 
 use super::KnownLearner;
@@ -33,10 +34,21 @@ const LONG_BATCH_BYTES: usize = 4 << 20;
 pub(super) enum Outgoing {
     /// Packets, and when they were queued.
     Bytes(Vec<u8>, Instant),
+    /// Packets that overtake all others which are not being written yet.
+    Urgent(Vec<u8>),
     /// The whole database.
     Snapshot(SnapshotStart),
     /// Nothing follows: close the connection once all is sent.
     End,
+}
+
+impl Outgoing {
+    const fn fits_into(&self, batch: &[u8]) -> bool {
+        match self {
+            Self::Bytes(bytes, _) => batch.is_empty() || batch.len() + bytes.len() <= BATCH_BYTES,
+            Self::Urgent(_) | Self::Snapshot(_) | Self::End => false,
+        }
+    }
 }
 
 /// Sends what is queued until the connection ends. `unsent` counts the queued bytes. `learner` is the one at the other end,
@@ -50,36 +62,22 @@ pub(super) async fn send_all(
     inputs: Arc<dyn PeerInputSink>,
     learner: Arc<OnceLock<KnownLearner>>,
 ) -> io::Result<()> {
-    let inputs = &inputs;
-    let mut queue = SendQueue { outgoing, inputs };
-    let mut batch = Vec::new();
-    while let Some(first) = queue.outgoing.recv().await {
-        let mut next = Some(first);
-        while let Some(message) = next.take() {
-            if let (Outgoing::Bytes(bytes, queued), Some(learner)) = (&message, learner.get()) {
-                learner.count_message(bytes, *queued, queue.outgoing.len());
-            }
-            match message {
-                Outgoing::Bytes(bytes, _) if batch.is_empty() => batch = bytes,
-                Outgoing::Bytes(bytes, _) if batch.len() + bytes.len() > BATCH_BYTES => {
-                    send_batch(&mut writer, link, &mut batch, &unsent, inputs).await?;
-                    batch = bytes;
-                }
-                Outgoing::Bytes(bytes, _) => batch.extend_from_slice(&bytes),
-                Outgoing::Snapshot(start) => {
-                    send_batch(&mut writer, link, &mut batch, &unsent, inputs).await?;
-                    send_snapshot(&mut writer, link, start, &database, inputs, learner.get()).await?;
-                }
-                Outgoing::End => {
-                    send_batch(&mut writer, link, &mut batch, &unsent, inputs).await?;
-                    return writer.shutdown().await;
-                }
-            }
-            if batch.len() < BATCH_BYTES {
-                next = queue.outgoing.try_recv().ok();
-            }
+    let mut queue =
+        SendQueue { outgoing, waiting: VecDeque::new(), urgent: Vec::new(), inputs: &inputs, learner: &learner };
+    while queue.receive().await {
+        let batch = queue.take_batch();
+        if !batch.is_empty() || !queue.urgent.is_empty() {
+            send_batch(&mut writer, link, &batch, &mut queue, &unsent).await?;
+            continue;
         }
-        send_batch(&mut writer, link, &mut batch, &unsent, inputs).await?;
+        match queue.waiting.pop_front() {
+            Some(Outgoing::Snapshot(start)) => {
+                send_snapshot(&mut writer, link, start, &database, &inputs, learner.get()).await?;
+            }
+            Some(Outgoing::End) => return writer.shutdown().await,
+            // A batch has taken those.
+            Some(Outgoing::Bytes(..) | Outgoing::Urgent(_)) | None => {}
+        }
     }
     Ok(())
 }
@@ -89,6 +87,10 @@ impl KnownLearner {
     fn count_message(&self, bytes: &[u8], queued: Instant, waiting: usize) {
         self.metrics.queue_size.add(waiting as u64);
         self.metrics.queue_time_ms.add(u64::try_from(queued.elapsed().as_millis()).unwrap_or(u64::MAX));
+        self.count_packets(bytes);
+    }
+
+    fn count_packets(&self, bytes: &[u8]) {
         if let Some(observer) = &self.observer {
             let (packets, last) = scan_packets(bytes);
             observer.packets_sent.fetch_add(packets, Relaxed);
@@ -97,23 +99,39 @@ impl KnownLearner {
     }
 }
 
+/// Writes a batch in parts of whole packets, each after the urgent packets that have been queued by then.
 async fn send_batch(
     writer: &mut WriteSide,
     link: LinkId,
-    batch: &mut Vec<u8>,
+    batch: &[u8],
+    queue: &mut SendQueue<'_>,
     unsent: &AtomicUsize,
-    inputs: &Arc<dyn PeerInputSink>,
 ) -> io::Result<()> {
     let is_long = batch.len() > LONG_BATCH_BYTES;
-    for chunk in batch.chunks(PROGRESS_BYTES) {
-        writer.write_all(chunk).await?;
-        if is_long {
-            inputs.send(Input::SnapshotProgress(link));
+    let mut sent_bytes = 0;
+    let mut rest = batch;
+    loop {
+        let (mut part, later) = rest.split_at(first_packets_length(rest, PROGRESS_BYTES));
+        let mut urgent = std::mem::take(&mut queue.urgent);
+        if !urgent.is_empty() && part.len() <= BATCH_BYTES {
+            urgent.extend_from_slice(std::mem::take(&mut part));
         }
+        writer.write_all(&urgent).await?;
+        for chunk in part.chunks(PROGRESS_BYTES) {
+            writer.write_all(chunk).await?;
+            if is_long {
+                queue.inputs.send(Input::SnapshotProgress(link));
+            }
+        }
+        sent_bytes += urgent.len() + part.len();
+        if later.is_empty() {
+            break;
+        }
+        rest = later;
+        queue.sort_new();
     }
     writer.flush().await?;
-    unsent.fetch_sub(batch.len(), Relaxed);
-    batch.clear();
+    unsent.fetch_sub(sent_bytes, Relaxed);
     Ok(())
 }
 
@@ -174,13 +192,60 @@ impl Drop for SnapshotEnd<'_> {
 /// The queue of one connection. When the connection ends, the event loop is told of the snapshots that were never begun.
 struct SendQueue<'a> {
     outgoing: mpsc::UnboundedReceiver<Outgoing>,
+    /// What was taken from `outgoing` in search of urgent packets.
+    waiting: VecDeque<Outgoing>,
+    urgent: Vec<u8>,
     inputs: &'a Arc<dyn PeerInputSink>,
+    learner: &'a OnceLock<KnownLearner>,
+}
+
+impl SendQueue<'_> {
+    /// Waits until there is something to send. Returns false if nothing more can come.
+    async fn receive(&mut self) -> bool {
+        if self.waiting.is_empty() && self.urgent.is_empty() {
+            let Some(message) = self.outgoing.recv().await else { return false };
+            self.sort(message);
+        }
+        self.sort_new();
+        true
+    }
+
+    fn sort_new(&mut self) {
+        while let Ok(message) = self.outgoing.try_recv() {
+            self.sort(message);
+        }
+    }
+
+    fn sort(&mut self, message: Outgoing) {
+        let Outgoing::Urgent(bytes) = message else { return self.waiting.push_back(message) };
+        if let Some(learner) = self.learner.get() {
+            learner.count_packets(&bytes);
+        }
+        self.urgent.extend(bytes);
+    }
+
+    /// Joins the packets at the front of the queue.
+    fn take_batch(&mut self) -> Vec<u8> {
+        let mut batch = Vec::new();
+        while let Some(Outgoing::Bytes(bytes, queued)) = self.waiting.pop_front_if(|next| next.fits_into(&batch)) {
+            if let Some(learner) = self.learner.get() {
+                learner.count_message(&bytes, queued, self.waiting.len());
+            }
+            if batch.is_empty() {
+                batch = bytes;
+            } else {
+                batch.extend(bytes);
+            }
+        }
+        batch
+    }
 }
 
 impl Drop for SendQueue<'_> {
     fn drop(&mut self) {
         self.outgoing.close();
-        while let Ok(message) = self.outgoing.try_recv() {
+        self.sort_new();
+        for message in self.waiting.drain(..) {
             if let Outgoing::Snapshot(start) = message {
                 self.inputs.send(Input::SnapshotSent { snapshot: start.snapshot, is_complete: false });
             }

@@ -30,6 +30,13 @@ export function marked(text, subject, member) {
   return text && tone ? element("span", { class: `badge ${tone}` }, text) : text;
 }
 
+/** In seconds if the member measures it, and otherwise in transactions. @param {Member} member */
+export function lag(member) {
+  if (!member.serves) return "";
+  if (member.lag_ms != null) return marked(`${(member.lag_ms / 1000).toFixed(1)} s`, "lag", member);
+  return member.behind == null ? "" : marked(counted(member.behind, "txn"), "lag", member);
+}
+
 /** @type {import("./dom.js").Column<Member>[]} */
 const COLUMNS = [
   ["Member", (member) => element("span", {}, memberLink(member.id), element("small", {}, member.address))],
@@ -37,7 +44,7 @@ const COLUMNS = [
   ["Requests/s", (member) => rate(current(member, "requests")), "figure"],
   ["Latency", (member) => milliseconds(latency(member)), "figure"],
   ["Clients", (member) => number(member.clients), "figure"],
-  ["Lag", (member) => (member.behind == null || !member.serves ? "" : marked(counted(member.behind, "txn"), "lag", member)), "figure"],
+  ["Lag", lag, "figure"],
   ["Disk free", (member) => marked(bytes(member.disk_free_bytes), "disk", member), "figure"],
   ["Uptime", (member) => duration(member.uptime_seconds || null), "figure"],
   ["Version", (member) => member.version, "whole"],

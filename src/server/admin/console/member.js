@@ -2,14 +2,14 @@
 import { memberActions } from "./actions.js";
 import { charts } from "./chart.js";
 import { element, facts, heading, notice, quiet, render, tile } from "./dom.js";
-import { current, latency, marked } from "./ensemble.js";
+import { current, lag, latency } from "./ensemble.js";
 import { timeline } from "./events.js";
 import { greyIfStale } from "./feed.js";
 import { history, pastOf } from "./history.js";
 import { pageAddress } from "./links.js";
 import { findingNotice, findings, memberLink, members, nameOf, overview, stateBadge, toneOf } from "./overview.js";
 import { topLists } from "./top.js";
-import { bytes, counted, duration, milliseconds, number, percent, rate, sentence } from "./words.js";
+import { bytes, duration, milliseconds, number, percent, rate, sentence } from "./words.js";
 
 /** @typedef {import("./overview.js").Member} Member */
 
@@ -36,7 +36,7 @@ export function memberPage(visit) {
 
 /** @param {Member} member @param {import("./main.js").Visit} visit */
 function describe(member, visit) {
-  const { id, address, leader, behind, disk_free_bytes: free, disk_total_bytes: total } = member;
+  const { id, address, leader, disk_free_bytes: free, disk_total_bytes: total } = member;
   const sessions = element("a", { href: pageAddress("sessions", id == null ? {} : { member: String(id) }) }, "Show sessions");
   return [
     element("div", { class: "heading" }, element("div", { class: "subject" }, stateBadge(member), element("span", { class: "code" }, address)),
@@ -54,7 +54,7 @@ function describe(member, visit) {
       ["Votes", id != null && (member.voter ? "yes" : "no")],
       ["Follows", leader != null && leader !== id && memberLink(leader)],
       ["Last zxid", member.zxid && element("span", { class: "code" }, member.zxid)],
-      ["Lag", id != null && member.serves && behind != null && marked(counted(behind, "txn"), "lag", member)],
+      ["Lag", id != null && lag(member)],
       ["Uptime", duration(member.uptime_seconds || null)],
       ["Version", member.version],
     ])),

@@ -104,6 +104,7 @@ impl EnsembleOutputs {
             Output::MembershipChanged(membership) => self.change_members(*membership),
             Output::Listen(port) => self.quorum.listen(port),
             Output::ToLearner(link, bytes) => self.quorum.send_to_learner(link, bytes),
+            Output::UrgentToLearner(link, bytes) => self.quorum.send_urgently(link, bytes),
             Output::SnapshotToLearner(link, start) => self.quorum.send_snapshot_to_learner(link, start),
             Output::SignOfLifeForLearner(link, bytes) => self.quorum.set_sign_of_life_for_learner(link, bytes),
             Output::SignOfLifeForLeader(link, bytes) => self.quorum.set_sign_of_life_for_leader(link, bytes),

@@ -71,6 +71,11 @@ impl Dialling {
         self.candidates.get(self.at).copied().unwrap_or(Sid(0))
     }
 
+    /// Whether every candidate has been tried in vain.
+    pub(super) const fn has_failed(&self) -> bool {
+        self.rounds.failures() > 0
+    }
+
     pub(super) fn dial(&mut self, peer: &mut PeerState, now: Now) -> LinkId {
         let link = peer.new_link();
         self.dialled_at = now.instant;

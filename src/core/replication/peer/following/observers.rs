@@ -35,6 +35,8 @@ pub(crate) struct Observers {
     leader: PeerFeatures,
     /// The observers' heartbeats, oldest first. Each is answered when the leader has answered a later one of this server.
     heartbeats: VecDeque<PendingHeartbeat>,
+    /// The heartbeats that arrived before this time have got their CONFIRMED.
+    confirmed_until: Instant,
     /// The sessions of which observers have heard since the last PING to the leader, with their timeouts.
     heard: BTreeMap<SessionId, SessionTimeout>,
     /// The observer at which each session's client last connected; `None` for this server.
@@ -48,7 +50,8 @@ pub(crate) struct Observers {
 struct PendingHeartbeat {
     link: LinkId,
     arrived_at: Instant,
-    packet: Packet,
+    /// The time on the observer's clock, ms.
+    sent: u64,
 }
 
 /// A reconfiguration that is committed.
@@ -70,6 +73,7 @@ impl Observers {
             ping_at: now.instant,
             leader,
             heartbeats: VecDeque::new(),
+            confirmed_until: Instant::ORIGIN,
             heard: BTreeMap::new(),
             locations: BTreeMap::new(),
         }
@@ -234,7 +238,25 @@ impl Observers {
     /// The leader has answered the heartbeat that this server sent at `sent_at`.
     pub(super) fn answer_heartbeats(&mut self, peer: &mut PeerState, sent_at: Instant) {
         while let Some(heartbeat) = self.heartbeats.pop_front_if(|heartbeat| heartbeat.arrived_at < sent_at) {
-            peer.outbox.send_to_learner(heartbeat.link, &heartbeat.packet);
+            peer.outbox.send_to_learner(heartbeat.link, &Packet::Heartbeat(heartbeat.sent));
+        }
+    }
+
+    /// The leader has sent CONFIRMED for the heartbeat that this server sent at `sent_at`.
+    pub(super) fn confirm_heartbeats(&mut self, peer: &mut PeerState, sent_at: Instant) {
+        let newly_confirmed = self.confirmed_until..sent_at;
+        self.confirmed_until = self.confirmed_until.max(sent_at);
+        for heartbeat in self.heartbeats.iter().filter(|heartbeat| newly_confirmed.contains(&heartbeat.arrived_at)) {
+            if self.learners.get(&heartbeat.link).is_some_and(|learner| learner.takes_urgent) {
+                peer.outbox.send_urgently(heartbeat.link, &Packet::Confirmed(heartbeat.sent));
+            }
+        }
+    }
+
+    /// Passes on the leader's ENDED to the observers that may have reported those sessions.
+    pub(super) fn send_ended(&self, peer: &mut PeerState, ended: &Packet) {
+        for learner in self.learners.values().filter(|learner| learner.takes_urgent) {
+            peer.outbox.send_urgently(learner.link, ended);
         }
     }
 
@@ -255,8 +277,8 @@ impl Observers {
         match packet {
             Packet::Request(_) if peer.stopping => {}
             Packet::Request(request) => self.forward(peer, link, request),
-            Packet::Heartbeat(_) if self.leader.has_leases() => {
-                self.heartbeats.push_back(PendingHeartbeat { link, arrived_at: now.instant, packet });
+            Packet::Heartbeat(sent) if self.leader.has_leases() => {
+                self.heartbeats.push_back(PendingHeartbeat { link, arrived_at: now.instant, sent });
             }
             Packet::LastWrites => peer.outbox.send_to_learner(link, &packet),
             Packet::Cards(_) | Packet::Move(MoveMessage::Request(_)) if self.leader.has_cards() => {

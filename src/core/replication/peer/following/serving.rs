@@ -58,6 +58,10 @@ impl Serving {
         };
         // With leases, no activity is confirmed yet. Without them, none needs to be.
         peer.database.read().confirm(if leader.has_leases() { Some(Instant::ORIGIN) } else { None });
+        if leader.has_leases() {
+            // Even the first heartbeat may be long in returning.
+            peer.config.metrics.lag.note(now.instant, now.instant, peer.heartbeat_interval());
+        }
         peer.fit_data_limit_to_tree();
         if leader.has_cards() {
             for packet in [peer.data_limits(), peer.known_cards()].iter().flatten() {
@@ -179,12 +183,21 @@ impl Serving {
         // Sessions that the leader had expired by then must not get a new lease.
         self.apply(peer, now);
         let sent_at = sent_at.min(now.instant);
-        peer.detector.note_round_trip(sent_at, now, &peer.pauses);
-        peer.database.read().confirm(Some(sent_at));
+        peer.config.metrics.lag.note(sent_at, now.instant, peer.heartbeat_interval());
+        confirm(peer, now, sent_at);
         if self.last_expiry <= peer.log.committed
             && let Some(observers) = &mut self.observers
         {
             observers.answer_heartbeats(peer, sent_at);
+        }
+    }
+
+    /// CONFIRMED: like the answer to the heartbeat of `sent_at`, but txns may be missing. ENDED has made up for them (C8).
+    fn confirmed(&mut self, peer: &mut PeerState, now: Now, sent_at: Instant) {
+        let sent_at = sent_at.min(now.instant);
+        confirm(peer, now, sent_at);
+        if let Some(observers) = &mut self.observers {
+            observers.confirm_heartbeats(peer, sent_at);
         }
     }
 
@@ -286,6 +299,14 @@ impl Serving {
     }
 }
 
+/// The leader knows of all activity before `sent_at`, unless this server has been told so already.
+fn confirm(peer: &mut PeerState, now: Now, sent_at: Instant) {
+    if peer.database.read().confirmed_at() < Some(sent_at) {
+        peer.detector.note_round_trip(sent_at, now, &peer.pauses);
+        peer.database.read().confirm(Some(sent_at));
+    }
+}
+
 /// Counts the packets of one input. The metrics get the sums when this is dropped.
 pub(super) struct ReceivedPackets<'a> {
     metrics: &'a Metrics,
@@ -360,6 +381,13 @@ impl Learner {
                 serving.clients.probe(peer, now);
             }
             Packet::Heartbeat(sent) => serving.heartbeat_answered(peer, now, Instant::from_millis(sent)),
+            Packet::Confirmed(sent) => serving.confirmed(peer, now, Instant::from_millis(sent)),
+            Packet::Ended(ref sessions) => {
+                serving.clients.end_leases(peer, now, sessions);
+                if let Some(observers) = &serving.observers {
+                    observers.send_ended(peer, &packet);
+                }
+            }
             Packet::Expiring(zxid, session) => {
                 serving.last_expiry = serving.last_expiry.max(zxid);
                 serving.clients.close_old(peer, session);

@@ -1,20 +1,23 @@
-//! Confirms with a quorum that this server still leads, without a disk write (rules C4 and C6 of docs/internals/replication.md).
+//! Confirms with a quorum that this server still leads, without a disk write (rules C4, C6 and C8 of docs/internals/replication.md).
 //!
 //! The leader sends PINGs in numbered rounds. A follower that answers one has promised no newer epoch. So once a quorum has
 //! answered, no other leader had committed anything when the round began.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Leader, LeaderPhase};
 use crate::database::pipeline::SyncBarrier;
 use crate::replication::peer::learner_handler::LearnerHandler;
 use crate::replication::peer::state::PeerState;
-use crate::replication::zab::{Oracle, Packet};
+use crate::replication::zab::{LearnerRequest, Oracle, Packet};
 use crate::time::{Instant, Now, SessionTimeout};
 use crate::wire::ids::{LinkId, SessionId, Sid, Zxid};
+use crate::wire::proto::OpCode;
 
 /// A round's number is at least its start time in milliseconds, multiplied by this. So the number tells when the round began.
 const ROUNDS_PER_MS: u64 = 1024;
+/// One ENDED names at most this many sessions, which keeps it below the limit of its size.
+const ENDED_SESSIONS_MAX: usize = 10_000;
 
 /// When a round began.
 const fn round_began_at(round: u64) -> Instant {
@@ -133,6 +136,28 @@ impl Leader {
                 learner.last_expiry = learner.last_expiry.max(zxid);
             }
         }
+        if learner.takes_urgent {
+            self.report_ended(peer, link, sessions);
+        }
+    }
+
+    /// CONFIRMED overtakes EXPIRING and the txns that end sessions. So the learner has to hear of those sessions first (C8).
+    fn report_ended(&mut self, peer: &mut PeerState, link: LinkId, sessions: &[(SessionId, SessionTimeout)]) {
+        let Some(coordinator) = self.coordinator() else { return };
+        let reported = sessions.iter().map(|(session, _)| *session);
+        let mut ended: BTreeSet<SessionId> = reported.filter(|session| !coordinator.is_alive(*session)).collect();
+        if ended.is_empty() {
+            return;
+        }
+        // During a hand-over, a session may be unknown because its creation waits.
+        for deferred in self.pause_mut().iter().flat_map(|pause| &pause.deferred) {
+            if let Packet::Request(LearnerRequest { op: OpCode::CREATE_SESSION, session, .. }) = &deferred.packet {
+                ended.remove(session);
+            }
+        }
+        for some in Vec::from_iter(ended).chunks(ENDED_SESSIONS_MAX) {
+            peer.outbox.send_urgently(link, &Packet::Ended(some.to_vec()));
+        }
     }
 
     /// A learner has answered the PING with this zxid.
@@ -172,7 +197,7 @@ impl Leader {
         // An observer's answer confirms nothing, but shows that its `myid` is in use.
         let is_asked = |learner: &LearnerHandler| !learner.is_observer() || !self.duplicates.is_empty();
         for learner in self.learners.values().filter(|learner| learner.is_forwarded_to() && is_asked(learner)) {
-            peer.outbox.send_to_learner(learner.link, &ping);
+            learner.send_ping(&mut peer.outbox, &ping);
         }
     }
 
@@ -220,6 +245,11 @@ impl Leader {
             // The session may have ended while the response waited.
             *valid &= self.coordinator().is_some_and(|coordinator| coordinator.is_alive(*session));
             self.note_served(now, lease.link, *session);
+        }
+        if let Packet::Heartbeat(sent) = lease.response
+            && self.learners.get(&lease.link).is_some_and(|learner| learner.takes_urgent)
+        {
+            peer.outbox.send_urgently(lease.link, &Packet::Confirmed(sent));
         }
         peer.outbox.send_to_learner(lease.link, &lease.response);
     }

@@ -7,7 +7,7 @@ use super::{Leader, LeaderPhase};
 use crate::metrics::Counter;
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::state::PeerState;
-use crate::replication::zab::{Election, HistoryState, Packet};
+use crate::replication::zab::{Election, HistoryState, Packet, Support};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::{LinkId, Sid, Zxid};
 
@@ -78,8 +78,9 @@ impl Leader {
         let may_join = |sid| match self.learners.values().find(|learner| learner.sid == Some(sid)) {
             Some(learner) => !learner.is_observer() && !self.is_left_out(learner),
             None => {
+                let is_supporter = election.support_of(sid) == Support::Present;
                 // Just after the election, a server's vote for this leader may still be on its way.
-                let may_connect = election.is_supporter(sid) || is_early && election.is_reachable(sid);
+                let may_connect = is_supporter || is_early && election.is_reachable(sid);
                 may_connect && now.instant < self.supporters_expected_until
             }
         };

@@ -7,13 +7,27 @@ use crate::replication::zab::{Notification, PeerState, Vote};
 use crate::time::{Instant, Now};
 use crate::wire::ids::Sid;
 
+/// Whether a server supports this server's leader. A leader supports itself as long as it means to lead.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Support {
+    /// Its last notification says so.
+    Present,
+    /// It did until its election connection ended. It may have stopped, or only have replaced that connection.
+    Disconnected,
+    /// It does not.
+    Absent,
+}
+
 /// The leader that this server has settled on.
 #[derive(Debug)]
 pub(super) struct Decision {
     /// The state and vote with which this server answers servers that are LOOKING.
     pub(super) state: PeerState,
     pub(super) vote: Vote,
+    /// The servers whose last notification supports the leader.
     supporters: BTreeSet<Sid>,
+    /// The servers whose election connection has ended since their last notification.
+    disconnected: BTreeSet<Sid>,
     /// Whether the last leader has named this one. After a reconfiguration Apache servers close all election connections, so
     /// the end of one means that the server is gone only if it is a successor with heartbeats.
     is_handed_over: bool,
@@ -23,27 +37,41 @@ pub(super) struct Decision {
 
 impl Decision {
     pub(super) fn elected(state: PeerState, vote: Vote, supporters: impl Iterator<Item = Sid>) -> Self {
-        Self { state, vote, supporters: supporters.collect(), is_handed_over: false, answered: BTreeMap::new() }
+        Self {
+            state,
+            vote,
+            supporters: supporters.collect(),
+            disconnected: BTreeSet::new(),
+            is_handed_over: false,
+            answered: BTreeMap::new(),
+        }
     }
 
     pub(super) fn handed_over(state: PeerState, vote: Vote, expected: impl Iterator<Item = Sid>) -> Self {
         Self { is_handed_over: true, ..Self::elected(state, vote, expected) }
     }
 
-    pub(super) fn is_supporter(&self, sid: Sid) -> bool {
-        self.supporters.contains(&sid)
+    pub(super) fn support_of(&self, sid: Sid) -> Support {
+        if !self.supporters.contains(&sid) {
+            Support::Absent
+        } else if self.disconnected.contains(&sid) {
+            Support::Disconnected
+        } else {
+            Support::Present
+        }
     }
 
     pub(super) fn disconnected(&mut self, sid: Sid, has_heartbeats: bool) {
         self.answered.remove(&sid);
         let is_leader_with_heartbeats = has_heartbeats && self.vote.leader == sid.0;
         if !self.is_handed_over || is_leader_with_heartbeats {
-            self.supporters.remove(&sid);
+            self.disconnected.insert(sid);
         }
     }
 
     /// Notes a notification. Returns whether it has to be answered.
     pub(super) fn receive(&mut self, now: Now, from: Sid, heard: &Notification, config: ElectionConfig) -> bool {
+        self.disconnected.remove(&from);
         if self.vote.is_supported_by(heard.state, heard.vote) {
             self.supporters.insert(from);
         } else {

@@ -1,35 +1,92 @@
-//! The election connection to one other server: what it sends, when it is dialled, and when it is replaced.
+//! The election connection to one other server: who dials, which connection is kept, and what it sends (election.md 2).
 //!
-//! Only the newest unsent message is kept, because a newer vote replaces the older one.
+//! Only a connection that the larger ID has dialled is kept. The smaller ID dials to ask for one: the other server then closes
+//! any connection that the two have, and calls back.
+//!
+//! The election port and the simulator report what happens on their sockets, and then carry out all [`LinkStep`]s.
+
+use std::cmp::Ordering;
+use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
 use super::heartbeats::{Beat, Heartbeats};
 use crate::replication::zab::notification::{ELECTION_HEARTBEAT, Notification};
-use crate::time::Millis;
+use crate::time::{Instant, Millis};
+use crate::wire::ids::Sid;
 use crate::wire::jute::JuteWrite;
+
+/// A call back takes at most twice as long as the request for it, if both hosts are equally fast. This leaves a margin.
+const CALL_BACK_PER_DIAL: u64 = 3;
+/// A connection is alive if it has had a message within this many intervals.
+const ALIVE_INTERVALS: u64 = 2;
+/// For this many intervals, a second connection may be the same server's own attempt from behind NAT.
+const SETTLING_INTERVALS: u64 = 4;
 
 /// What the I/O layer has to do for an [`ElectionLink`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[must_use]
 pub enum LinkStep {
-    /// Nothing.
-    Wait,
-    /// Connect, and then call [`ElectionLink::dial_ended`].
+    /// Connect and send the hello. Then call [`ElectionLink::dial_succeeded`] or [`ElectionLink::dial_failed`].
     Dial,
     /// Send [`ElectionLink::take_message`].
     Send,
-    /// Close the connection, and report that to [`ElectionLink::lost`] as a network failure.
+    /// Close the present connection, and do not report its end.
     Close,
+    /// Make the new connection the present one.
+    Keep,
+    /// Tell the election.
+    Report {
+        /// Whether there is a new connection. Otherwise one has ended, or could not be made.
+        is_reachable: bool,
+    },
+}
+
+/// Why a call is refused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum CallRefusal {
+    /// The caller has this server's ID.
+    #[error("the other server has the same myid as this one")]
+    OwnId,
+    /// Another host with the caller's ID is connected, and fits that server's entry better.
+    #[error("the server with this myid is connected from its configured address")]
+    Duplicate {
+        /// Whether the operator should be told now. That is true once for each connection.
+        needs_warning: bool,
+    },
+}
+
+/// How well a connection fits the entry of its ID. The order of the fields makes the certificate outrank the address.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Fit {
+    /// Its certificate, if it is checked, is not that of another host.
+    pub is_proved: bool,
+    /// It comes from an address in the entry.
+    pub is_at_configured_address: bool,
+}
+
+#[derive(Debug)]
+struct Connection {
+    since: Instant,
+    /// When its last message has arrived.
+    heard_at: Option<Instant>,
+    /// Whether the operator was told of another server with the same `myid`.
+    has_warned: bool,
 }
 
 /// The state that outlives the connections to a server.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct ElectionLink {
+    /// How this server's ID compares with the other's.
+    own_id: Ordering,
+    interval: Millis,
+    /// Only the newest unsent message is kept, because a newer vote replaces the older one.
     message: Option<Bytes>,
-    is_connected: bool,
-    is_dialling: bool,
+    connection: Option<Connection>,
+    dialling_since: Option<Instant>,
+    /// Until when the call back that this server has asked for may be under way.
+    call_back_by: Instant,
     heartbeats: Heartbeats,
+    steps: VecDeque<LinkStep>,
 }
 
 impl ElectionLink {
@@ -40,12 +97,38 @@ impl ElectionLink {
         (peer_timeout / 3).clamp(Millis(500), Millis(1000))
     }
 
-    /// Queues a notification.
-    pub fn notify(&mut self, notification: &Notification) -> LinkStep {
+    /// The link from `me` to `other`, which has no connection yet.
+    #[must_use]
+    pub fn new(me: Sid, other: Sid, interval: Millis) -> Self {
+        Self {
+            own_id: me.cmp(&other),
+            interval,
+            message: None,
+            connection: None,
+            dialling_since: None,
+            call_back_by: Instant::ORIGIN,
+            heartbeats: Heartbeats::default(),
+            steps: VecDeque::new(),
+        }
+    }
+
+    /// The next thing to do.
+    pub fn poll_step(&mut self) -> Option<LinkStep> {
+        self.steps.pop_front()
+    }
+
+    /// Queues a notification. `present` describes the present connection, if there is one.
+    pub fn notify(&mut self, now: Instant, notification: &Notification, present: Option<Fit>) {
         let mut message = BytesMut::new();
         notification.encode(&mut message);
         self.message = Some(message.freeze());
-        if self.is_connected { LinkStep::Send } else { self.require() }
+        if self.connection.is_some() {
+            self.steps.push_back(LinkStep::Send);
+        }
+        // A connection to another host than the entry names must not keep this server from calling the right one.
+        if present.is_none_or(|fit| !fit.is_proved) {
+            self.dial(now);
+        }
     }
 
     /// The next message, with its length.
@@ -54,62 +137,126 @@ impl ElectionLink {
     }
 
     /// A connection is needed.
-    pub const fn require(&mut self) -> LinkStep {
-        if self.is_connected { LinkStep::Wait } else { self.require_another() }
-    }
-
-    /// The present connection leads to another host than the server's entry names. That must not keep this server from calling the
-    /// right one.
-    pub const fn require_another(&mut self) -> LinkStep {
-        if self.is_dialling {
-            return LinkStep::Wait;
+    pub fn require(&mut self, now: Instant) {
+        if self.connection.is_none() {
+            self.dial(now);
         }
-        self.is_dialling = true;
-        LinkStep::Dial
     }
 
-    /// An attempt to connect has ended, successfully or not. After a failure, the next notification causes another. Returns
-    /// whether the other server has connected meanwhile, so that a failure says nothing about it.
-    pub const fn dial_ended(&mut self) -> bool {
-        self.is_dialling = false;
-        self.is_connected
+    /// A second request for a call back would close the connection that the first has brought. The end of that connection would
+    /// cause a third, and so on for ever (rule E10 of docs/internals/replication.md).
+    fn dial(&mut self, now: Instant) {
+        let awaits_call_back = now < self.call_back_by;
+        if self.dialling_since.is_some() || awaits_call_back {
+            return;
+        }
+        self.dialling_since = Some(now);
+        self.steps.push_back(LinkStep::Dial);
     }
 
-    /// There is a new connection, from either side. The waiting message may be a vote of an earlier election, so it is dropped:
-    /// the election sends its current vote when it learns that the server can be reached.
-    pub fn connected(&mut self) {
-        self.is_connected = true;
+    /// The hello was sent on a new connection. Unless a [`LinkStep::Keep`] follows, that connection has to be closed.
+    pub fn dial_succeeded(&mut self, now: Instant) {
+        let dial_time = now.since(self.dialling_since.take().unwrap_or(now));
+        if self.own_id == Ordering::Greater {
+            self.keep(now);
+        } else {
+            // A local proxy accepts a connection at once, and so hides the distance. The interval covers that.
+            self.call_back_by = now + CALL_BACK_PER_DIAL * dial_time + self.interval;
+        }
+    }
+
+    /// An attempt to connect has failed. The next notification causes another.
+    pub fn dial_failed(&mut self) {
+        self.dialling_since = None;
+        // The other server may have connected meanwhile.
+        if self.connection.is_none() {
+            self.steps.push_back(LinkStep::Report { is_reachable: false });
+        }
+    }
+
+    /// The other server has called, and has sent its hello. Unless a [`LinkStep::Keep`] follows, its connection has to be closed.
+    /// `present` describes the present connection, if there is one.
+    ///
+    /// # Errors
+    /// If the caller is a clone of this server or of the other one.
+    pub fn called(&mut self, now: Instant, caller: Fit, present: Option<Fit>) -> Result<(), CallRefusal> {
+        if present > Some(caller) {
+            self.refuse_duplicate(now)?;
+        }
+        match self.own_id {
+            Ordering::Equal => return Err(CallRefusal::OwnId),
+            Ordering::Less => self.keep(now),
+            Ordering::Greater => {
+                // The caller has no connection, so it may have restarted. As with Apache, it repeats what it has sent already.
+                self.disconnect();
+                self.dial(now);
+            }
+        }
+        Ok(())
+    }
+
+    /// A call does not replace a better connection that is alive. So a server behind NAT that has restarted waits until its old
+    /// connection is silent.
+    fn refuse_duplicate(&mut self, now: Instant) -> Result<(), CallRefusal> {
+        let Some(present) = &mut self.connection else { return Ok(()) };
+        let is_alive = present.heard_at.is_some_and(|at| now.since(at) < ALIVE_INTERVALS * self.interval);
+        if !is_alive {
+            return Ok(());
+        }
+        let has_settled = now.since(present.since) > SETTLING_INTERVALS * self.interval;
+        let needs_warning = has_settled && !present.has_warned;
+        present.has_warned |= needs_warning;
+        Err(CallRefusal::Duplicate { needs_warning })
+    }
+
+    fn keep(&mut self, now: Instant) {
+        self.disconnect();
+        self.connection = Some(Connection { since: now, heard_at: None, has_warned: false });
+        // It may be a vote of an earlier election. The election sends its current vote when it gets the report.
         self.message = None;
         self.heartbeats.connected();
+        self.steps.push_back(LinkStep::Report { is_reachable: true });
+        self.steps.push_back(LinkStep::Keep);
     }
 
-    /// This server has closed the connection on purpose.
-    pub const fn closed(&mut self) {
-        self.is_connected = false;
+    /// Closes the present connection on purpose.
+    pub fn disconnect(&mut self) {
+        if self.connection.take().is_some() {
+            self.steps.push_back(LinkStep::Close);
+        }
     }
 
-    /// The connection has ended. After a network failure the last vote may be lost.
-    pub const fn lost(&mut self, is_network_failure: bool) -> LinkStep {
-        self.closed();
-        if is_network_failure || self.message.is_some() { self.require() } else { LinkStep::Wait }
+    /// The present connection has ended. After a network failure the last vote may be lost.
+    pub fn lost(&mut self, now: Instant, is_network_failure: bool) {
+        self.disconnect();
+        self.steps.push_back(LinkStep::Report { is_reachable: false });
+        if is_network_failure || self.message.is_some() {
+            self.dial(now);
+        }
     }
 
-    /// A message has arrived: a notification, or else a heartbeat.
-    pub fn heard(&mut self, notification: Option<&Notification>) {
+    /// A message has arrived on the present connection: a notification, or else a heartbeat.
+    pub fn heard(&mut self, now: Instant, notification: Option<&Notification>) {
         self.heartbeats.heard(notification.is_none_or(|notification| notification.features.has_early_heartbeats()));
+        if let Some(connection) = &mut self.connection {
+            connection.heard_at = Some(now);
+        }
     }
 
-    /// The connection has lasted for another interval.
-    pub fn interval_ended(&mut self) -> LinkStep {
+    /// The present connection has lasted for another interval.
+    pub fn interval_ended(&mut self, now: Instant) {
         match self.heartbeats.interval_ended() {
-            Beat::Skip => LinkStep::Wait,
-            Beat::Close => LinkStep::Close,
+            Beat::Skip => {}
+            Beat::Close => self.lost(now, true),
             Beat::Send => {
                 let mut heartbeat = BytesMut::new();
                 heartbeat.buffer(Some(ELECTION_HEARTBEAT));
                 self.message.get_or_insert_with(|| heartbeat.freeze());
-                LinkStep::Send
+                self.steps.push_back(LinkStep::Send);
             }
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -318,7 +318,7 @@ fn empty_servers_do_not_begin_a_second_history_beside_a_voter_with_data() {
         room.wait(200);
         assert!(room.leaders().iter().all(|(id, leader)| *id != 1 && *leader == 1), "server 1 needs server 2 or 3");
         for (id, _) in room.leaders() {
-            if !room.server(id).election.is_supporter(Sid(1)) {
+            if room.server(id).election.support_of(Sid(1)) != Support::Present {
                 room.look_again(id, EMPTY);
             }
         }
@@ -425,7 +425,7 @@ fn a_candidate_without_a_quorum_withdraws_for_one_that_has_a_quorum() {
     room.lose(3);
     assert_eq!(room.leaders(), [(1, 2)], "server 2 needs three of five");
     room.wait(400);
-    assert!(!room.server(1).election.is_supporter(Sid(2)), "so server 1 gives up on it");
+    assert_ne!(room.server(1).election.support_of(Sid(2)), Support::Present, "so server 1 gives up on it");
     room.look_again(1, txns(1));
     room.wait(1000);
     assert_eq!(room.leaders(), [(1, 1), (2, 1)]);
@@ -481,11 +481,11 @@ fn a_leader_knows_when_a_voter_has_changed_its_mind_or_is_gone() {
     room.start(1, EMPTY);
     room.start(2, EMPTY);
     room.lose(3);
-    assert!(room.server(2).election.is_supporter(Sid(1)));
+    assert_eq!(room.server(2).election.support_of(Sid(1)), Support::Present);
     room.deliver(1, 2, &message(PeerState::Looking, 3, EMPTY, 1));
-    assert!(!room.server(2).election.is_supporter(Sid(1)));
+    assert_eq!(room.server(2).election.support_of(Sid(1)), Support::Absent);
     room.deliver(1, 2, &message(PeerState::Following, 2, EMPTY, 1));
-    assert!(room.server(2).election.is_supporter(Sid(1)));
+    assert_eq!(room.server(2).election.support_of(Sid(1)), Support::Present);
     room.lose(1);
-    assert!(!room.server(2).election.is_supporter(Sid(1)));
+    assert_eq!(room.server(2).election.support_of(Sid(1)), Support::Disconnected);
 }

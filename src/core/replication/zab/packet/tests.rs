@@ -80,7 +80,7 @@ fn leader_info_has_additions_for_zkd_learners() {
     let joint = vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2")];
     let info = |epochs, features, configurations| Packet::LeaderInfo { zxid, features, epochs, configurations };
     let with = |features| info(epochs.clone(), features, joint.clone());
-    for info in [info(epochs.clone(), PeerFeatures::Apache, vec![]), with(PeerFeatures::V0_2), with(PeerFeatures::OWN)]
+    for info in [info(epochs.clone(), PeerFeatures::Apache, vec![]), with(PeerFeatures::V0_2), with(PeerFeatures::V0_4)]
     {
         assert_eq!(decode(&info.to_bytes()), Ok(Some(info)));
     }
@@ -93,7 +93,7 @@ fn leader_info_has_additions_for_zkd_learners() {
 
 #[test]
 fn learner_info_tells_the_release() {
-    use PeerFeatures::{Apache, V0_1First, V0_3, V0_4};
+    use PeerFeatures::{Apache, V0_1First, V0_3, V0_4, V0_6};
     let decode = |version: &[u8], mark: &[u8]| {
         let mut bytes = Vec::new();
         put(&mut bytes, FOLLOWER_INFO, Zxid::ZERO, Some(&[&[0; 8], version, &[0; 8], mark].concat()));
@@ -105,10 +105,26 @@ fn learner_info_tells_the_release() {
     };
     assert_eq!(decode(&[0, 1, 0, 0], b""), (Apache, true));
     assert_eq!(
-        [0, 1, 2].map(|last| decode(&[0, 1, 0, last], b"zkd1")),
-        [(V0_1First, true), (V0_3, true), (V0_4, true)]
+        [0, 1, 2, 3].map(|last| decode(&[0, 1, 0, last], b"zkd1")),
+        [(V0_1First, true), (V0_3, true), (V0_4, true), (V0_6, true)]
     );
-    assert_eq!([decode(&[0, 1, 0, 9], b"").0, decode(&[0, 1, 0, 9], b"zkd1").0], [Apache, V0_4], "later releases");
+    assert_eq!([decode(&[0, 1, 0, 9], b"").0, decode(&[0, 1, 0, 9], b"zkd1").0], [Apache, V0_6], "later releases");
+}
+
+#[test]
+fn urgent_packets_are_decoded_as_they_were_sent() {
+    for packet in [Packet::Confirmed(u64::MAX), Packet::Ended(vec![SessionId(-1), SessionId(7)])] {
+        let bytes = packet.to_bytes();
+        assert_eq!(Packet::decode(&bytes, Recipient::Learner, 8), Ok(Some((bytes.len(), packet))));
+    }
+}
+
+#[test]
+fn a_batch_is_divided_only_between_packets() {
+    let proposal = Packet::Proposal { zxid: Zxid(1), txn: vec![0; 80].into() }.to_bytes();
+    let batch = proposal.repeat(3);
+    let lengths = [1, 100, 101, 299, 1000].map(|bytes_min| first_packets_length(&batch, bytes_min));
+    assert_eq!(lengths, [100, 100, 200, 300, 300]);
 }
 
 #[test]

@@ -1,9 +1,12 @@
-//! Connections between hosts. A server dials an address, and reaches whoever has it. The election port follows `net::election`.
+//! Connections between hosts. A server dials an address, and reaches whoever has it. `ElectionLink` decides about election connections.
 
 use std::collections::BTreeSet;
 
 use zkd_core::replication::peer::{Input, LearnerPort};
-use zkd_core::replication::zab::{ElectionLink, Ensemble, LinkStep, Membership, Notification, Packet, PeerFeatures};
+use zkd_core::replication::zab::{
+    ElectionLink, Ensemble, Fit, LinkStep, Membership, Notification, Packet, PeerFeatures,
+};
+use zkd_core::time::{Instant, Millis};
 use zkd_core::wire::ids::{LinkId, Sid};
 use zkd_core::wire::proto::OpCode;
 
@@ -17,6 +20,8 @@ use crate::support::quorum_port::QuorumPortExecutor;
 
 /// How long it takes to give up an address at which nothing responds.
 const DIAL_TIMEOUT: Us = ms(800);
+/// That of the default `peerTimeoutMs`. The heartbeats themselves are left out.
+const ELECTION_INTERVAL: Millis = Millis(500);
 
 #[derive(Clone, Copy)]
 pub(super) enum Purpose {
@@ -59,7 +64,6 @@ pub(super) struct Connection {
 }
 
 /// The election connection to one other server.
-#[derive(Default)]
 pub(super) struct ElectionPeer {
     link: ElectionLink,
     conn: Option<(ConnId, usize)>,
@@ -83,7 +87,12 @@ impl Site {
     }
 
     fn peer(&mut self, host: HostId, other: Sid) -> &mut ElectionPeer {
-        self.process(host).election.entry(other).or_default()
+        let me = self.hosts[host].id;
+        self.process(host).election.entry(other).or_insert_with(|| ElectionPeer {
+            link: ElectionLink::new(me, other, ELECTION_INTERVAL),
+            conn: None,
+            announced: None,
+        })
     }
 
     fn configured(&mut self, host: HostId, sid: Sid) -> Vec<Address> {
@@ -98,33 +107,51 @@ impl Site {
         let after: BTreeSet<Sid> = others(&membership);
         let before = self.process(host).membership.replace(membership).as_ref().map(others).unwrap_or_default();
         for left in before.difference(&after) {
-            self.disconnect(host, *left);
+            self.drive_link(host, *left, |link, _| link.disconnect());
         }
         for joined in after.difference(&before) {
             self.drive_link(host, *joined, ElectionLink::require);
         }
     }
 
-    pub(super) fn drive_link(&mut self, host: HostId, to: Sid, change: impl FnOnce(&mut ElectionLink) -> LinkStep) {
-        let peer = self.peer(host, to);
-        match change(&mut peer.link) {
-            LinkStep::Wait | LinkStep::Close => {}
-            LinkStep::Dial => {
-                let announced = peer.announced.take();
-                self.connect(host, to, Purpose::Election, announced);
-            }
-            LinkStep::Send => {
-                if let Some(((conn, end), message)) = peer.conn.zip(peer.link.take_message()) {
-                    self.send_bytes(conn, end, message.into());
-                }
-            }
-        }
+    fn drive_link(&mut self, host: HostId, to: Sid, report: impl FnOnce(&mut ElectionLink, Instant)) {
+        self.drive_link_with(host, to, None, report);
     }
 
-    fn disconnect(&mut self, host: HostId, other: Sid) {
-        let peer = self.peer(host, other);
-        peer.link.closed();
-        if let Some((conn, end)) = peer.conn.take() {
+    /// Reports an event to a link, and carries out its steps. `new` is closed unless the link keeps it.
+    fn drive_link_with(
+        &mut self,
+        host: HostId,
+        to: Sid,
+        mut new: Option<(ConnId, usize)>,
+        report: impl FnOnce(&mut ElectionLink, Instant),
+    ) {
+        let now = self.clock().instant;
+        report(&mut self.peer(host, to).link, now);
+        while let Some(step) = self.peer(host, to).link.poll_step() {
+            let peer = self.peer(host, to);
+            match step {
+                LinkStep::Dial => {
+                    let announced = peer.announced.take();
+                    self.connect(host, to, Purpose::Election, announced);
+                }
+                LinkStep::Send => {
+                    if let Some(((conn, end), message)) = peer.conn.zip(peer.link.take_message()) {
+                        self.send_bytes(conn, end, message.into());
+                    }
+                }
+                LinkStep::Close => {
+                    let (conn, end) = peer.conn.take().expect("only a connection is closed");
+                    self.close_end(conn, end);
+                }
+                LinkStep::Keep => {
+                    peer.conn = new.take();
+                    peer.announced = None;
+                }
+                LinkStep::Report { is_reachable } => self.give(host, Input::Reachable { server: to, is_reachable }),
+            }
+        }
+        if let Some((conn, end)) = new {
             self.close_end(conn, end);
         }
     }
@@ -168,41 +195,49 @@ impl Site {
     pub(super) fn dial_failed(&mut self, dial: Dial) {
         match dial.purpose {
             Purpose::Follow(link) => self.give(dial.from, Input::LeaderGone(link)),
-            Purpose::Election if self.peer(dial.from, dial.to).link.dial_ended() => {}
-            Purpose::Election => self.give(dial.from, Input::Reachable { server: dial.to, is_reachable: false }),
+            Purpose::Election => self.drive_link(dial.from, dial.to, |link, _| link.dial_failed()),
         }
     }
 
-    /// A call has reached an election port. Only a call from the larger ID is kept; the other server is called back.
+    /// A call has reached an election port, with its hello.
     fn hello(&mut self, dial: Dial, target: HostId) {
         let caller = self.hosts[dial.from].id;
-        let callee = self.hosts[target].id;
-        let is_kept_by_caller = dial.to < caller;
-        if caller == callee || self.is_duplicate(target, dial.from) || is_kept_by_caller != (callee < caller) {
-            return self.dial_failed(dial);
+        let conn = self.open([(dial.from, Use::Election(dial.to)), (target, Use::Election(caller))]);
+        self.drive_link_with(dial.from, dial.to, Some((conn, 0)), ElectionLink::dial_succeeded);
+
+        let members = self.process(dial.from).membership.as_ref();
+        let own_entry = members.and_then(|known| known.committed().server(caller)).map(Address::of);
+        let announced = own_entry.unwrap_or(Some(self.hosts[dial.from].address));
+        let fit = self.fit(target, caller, dial.from);
+        let present = self.present_fit(target, caller);
+        let is_alive = self.peer(target, caller).conn.is_some_and(|(conn, _)| !self.conns[conn].is_broken);
+        let now = self.clock().instant;
+        let peer = self.peer(target, caller);
+        if is_alive {
+            peer.link.heard(now, None);
         }
-        self.peer(dial.from, dial.to).link.dial_ended();
-        if is_kept_by_caller {
-            let conn = self.open([(dial.from, Use::Election(dial.to)), (target, Use::Election(caller))]);
-            self.keep(conn, 0, dial.to);
-            self.keep(conn, 1, caller);
-        } else {
-            let members = self.process(dial.from).membership.as_ref();
-            let own_entry = members.and_then(|known| known.committed().server(caller)).map(Address::of);
-            self.disconnect(target, caller);
-            self.peer(target, caller).announced = own_entry.unwrap_or(Some(self.hosts[dial.from].address));
-            self.drive_link(target, caller, ElectionLink::require);
+        if peer.link.called(now, fit, present).is_ok() {
+            peer.announced = announced;
+        }
+        self.drive_link_with(target, caller, Some((conn, 1)), |_, _| ());
+    }
+
+    /// How well `other` fits the entry of `sid` at `host`.
+    fn fit(&mut self, host: HostId, sid: Sid, other: HostId) -> Fit {
+        Fit {
+            is_proved: self.hosts[other].id != sid || !self.is_impostor(host, other),
+            is_at_configured_address: self.configured(host, sid).contains(&self.hosts[other].address),
         }
     }
 
-    /// Queues a notification. If another host is connected under that ID, the right one is called too.
+    fn present_fit(&mut self, host: HostId, sid: Sid) -> Option<Fit> {
+        let (conn, end) = self.peer(host, sid).conn?;
+        Some(self.fit(host, sid, self.conns[conn].ends[1 - end].host))
+    }
+
     pub(super) fn send_notification(&mut self, host: HostId, to: Sid, notification: &Notification) {
-        self.drive_link(host, to, |link| link.notify(notification));
-        let Some((conn, end)) = self.peer(host, to).conn else { return };
-        let connected = self.conns[conn].ends[1 - end].host;
-        if self.hosts[connected].id == to && self.is_impostor(host, connected) {
-            self.drive_link(host, to, ElectionLink::require_another);
-        }
+        let present = self.present_fit(host, to);
+        self.drive_link(host, to, |link, now| link.notify(now, notification, present));
     }
 
     /// The hosts with an ID that are connected to a leader's quorum port. `None` for one that has left unnoticed, and may have
@@ -212,26 +247,6 @@ impl Site {
         let served = self.conns.iter().filter(move |conn| is_served(&conn.ends[LEADER_END]));
         let learners = served.map(|conn| &conn.ends[LEARNER_END]).map(|end| end.is_open.then_some(end.host));
         learners.filter(move |host| host.is_none_or(|host| self.hosts[host].id == sid))
-    }
-
-    /// Whether the caller's ID is connected from its configured address, and the caller has another.
-    fn is_duplicate(&mut self, host: HostId, caller: HostId) -> bool {
-        let sid = self.hosts[caller].id;
-        let configured = self.configured(host, sid);
-        let Some((conn, end)) = self.peer(host, sid).conn else { return false };
-        let connected = self.conns[conn].ends[1 - end].host;
-        !self.conns[conn].is_broken
-            && configured.contains(&self.hosts[connected].address)
-            && !configured.contains(&self.hosts[caller].address)
-    }
-
-    fn keep(&mut self, conn: ConnId, end: usize, other: Sid) {
-        let host = self.conns[conn].ends[end].host;
-        self.disconnect(host, other);
-        let peer = self.peer(host, other);
-        peer.conn = Some((conn, end));
-        peer.link.connected();
-        self.give(host, Input::Reachable { server: other, is_reachable: true });
     }
 
     fn open(&mut self, ends: [(HostId, Use); 2]) -> ConnId {
@@ -348,11 +363,7 @@ impl Site {
             return;
         }
         match *used_as {
-            Use::Election(other) => {
-                self.peer(host, other).conn = None;
-                self.give(host, Input::Reachable { server: other, is_reachable: false });
-                self.drive_link(host, other, |link| link.lost(is_network_failure));
-            }
+            Use::Election(other) => self.drive_link(host, other, |link, now| link.lost(now, is_network_failure)),
             Use::Quorum(link) if end == LEARNER_END => self.leader_lost(host, link),
             Use::Quorum(link) => self.learner_lost(host, link),
         }
