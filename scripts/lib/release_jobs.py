@@ -64,6 +64,7 @@ EVERYTHING = (".",)
 
 PEERS = "scripts/install-test-deps"
 FIRST_SEED = "--from $(({night} * 100000000))"
+REGIONS = "--distance 10/70/100,jitter=2,loss=0.1,mbit=100"
 README_ROWS = "get,set,three-set,tls-get,large-start,leader-killed,leader-frozen"
 # The README's other row slows the disk down with a preloaded library. That needs a second build, which is not static.
 SLOW_DISK_ROW = "volume-2-1k"
@@ -104,6 +105,17 @@ JOBS = (
     Job(name="upgrades", about="rolling upgrades from each release and from Apache", load=Load.LIGHT, inputs=SYSTEM, installs=(PEERS,),
         short=("scripts/test-upgrades {zkd}",
                system("mixed/mixed_ensemble.py --ensemble zkd,zkd,apache310 --rounds 4"))),
+    Job(name="distance", about="the guarantees, slow schedules, upgrades and mixed ensembles in three regions", load=Load.LIGHT,
+        inputs=PROMISES, installs=(PEERS,),
+        short=(f"{guarantees(1, 'zkd,zkd,zkd')} {REGIONS}",
+               system(f"faults/slow_schedules.py --first $(({{night}} % 50 * 2)) --schedules 2 {REGIONS}"),
+               system(f'mixed/migration.py --earlier "$(scripts/build-earlier 1ec2eeb)" --tls {REGIONS}'),
+               system(f"mixed/migration.py --apache apache39 {REGIONS}"),
+               system(f"mixed/mixed_ensemble.py --ensemble zkd,apache39,zkd --rounds 2 --seed {{night}} {REGIONS}")),
+        long=(f"{guarantees(10, 'zkd,zkd,zkd')} {REGIONS}",
+              system(f"faults/slow_schedules.py --first $(({{night}} % 5 * 20)) --schedules 20 {REGIONS}"),
+              f"scripts/test-upgrades {{zkd}} {REGIONS}",
+              system(f"mixed/mixed_ensemble.py --ensemble zkd,apache39,zkd --rounds 10 --seed {{night}} {REGIONS}"))),
     Job(name="clients", about="the client matrix, and kazoo's tests over TLS", load=Load.LIGHT, inputs=SYSTEM,
         installs=(f"{PEERS} --all-clients",),
         short=(system("clients/matrix.py"),

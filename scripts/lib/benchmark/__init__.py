@@ -6,7 +6,7 @@
     server_kinds  the same servers for the programs in tests/system
     data_files    looks at a server's snapshots and logs
     bench         one run: its options, its servers and its record
-    loads, tls, watches, fills, large, idle, latency, failover, flood, robust, disks, backups, scaling, zones, bystanders
+    loads, tls, watches, fills, large, idle, latency, failover, flood, robust, disks, backups, scaling, zones, regions, bystanders
                   measure the rows of the groups
     histograms    merges the latencies of several runs
     conditions    the commit, the machine and the command of a run

@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from . import (backups, bystanders, conditions, deployed, failover, fills, flood, idle, large, latency, loads, publish, published,
-               reconnect, robust, rows, scaling, servers, table, tls, watches, zones)
+               reconnect, regions, robust, rows, scaling, servers, table, tls, watches, zones)
 from .bench import LARGE_HEAP, Bench, raise_descriptors
 from .conditions import ROOT
 from .record import Record, progress
@@ -28,7 +28,7 @@ MEASURES = {
     "latency": latency.measure, "latency-low": latency.measure, "failover": failover.measure, "robust": robust.measure,
     "tls": tls.measure, "flood": flood.measure, "large": large.measure, "huge": large.measure_huge,
     "recipes": loads.measure, "zones": zones.measure, "bystanders": bystanders.measure, "reconnect": reconnect.measure,
-    "volumes": deployed.volumes, "threads": deployed.threads,
+    "volumes": deployed.volumes, "threads": deployed.threads, "regions": regions.measure,
     "backup": backups.measure, "scaling": scaling.measure, "scaling-large": scaling.measure,
 }
 # Groups that only run if --only names them.

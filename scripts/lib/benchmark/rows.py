@@ -120,6 +120,19 @@ ZONE_FIGURES = (Figure("p50 of a write at a follower", "p50_us", "µs"), Figure(
 ZONES = [Row(f"zones-{ms}{suffix}", "zones", f"{ms} ms between three servers, flushes of 1 ms{title}", ZONE_FIGURES, point=ms)
          for ms in (1, 60) for suffix, title in (("", ""), ("-early", ", earlyCommit"))]
 
+REGION_ROUND_TRIP_MS = 70
+AT_BOTH = (Figure("p50 at the leader", "leader_ms", "ms"), Figure("p50 at a follower", "follower_ms", "ms"))
+REGIONS = [Row(f"regions-{name}", "regions", f"{REGION_ROUND_TRIP_MS} ms between three servers, {title}", figures, floor=False)
+           for name, title, figures in [
+               ("write", "set 1 KiB", AT_BOTH),
+               ("sync", "sync", AT_BOTH),
+               ("pipelined", "set 1 KiB at a follower, 16 × 32", (RATE,)),
+               ("moved", "a session moves to a follower", (Figure("p50 until its first read is answered", "moved_ms", "ms"),)),
+               # These come last, because they restart servers that were warmed up.
+               ("failover", "leader killed", (Figure("pause in writes", "gap_ms", "ms"),)),
+               ("rejoin", "a follower restarts", (Figure("time until it serves", "rejoin_ms", "ms"),)),
+           ]]
+
 TLS = [
     Row("tls-get", "tls", "TLS: get 1 KiB, 64 × 1", ALL, load("get")),
     Row("tls-set", "tls", "TLS: set 1 KiB, 64 × 1", ALL, load("set")),
@@ -371,8 +384,8 @@ SCALING = [
              Figure("memory per znode, all servers", "server_bytes_per_znode", "bytes"))),
 ]
 
-ROWS = [*STANDALONE, *OPERATIONS, *RECIPES, *THREE, *ONE, *ZONES, *TLS, *VOLUMES, *THREADS, *BIG, *BESIDE, *RECONNECT, *WATCH, *MEMORY,
-        *TREE, *IDLE, *LATENCY, *FAILOVER, *FLOOD, *large_tree("large"), *large_tree("huge"), *ROBUST, *BACKUP, *SCALING]
+ROWS = [*STANDALONE, *OPERATIONS, *RECIPES, *THREE, *ONE, *ZONES, *REGIONS, *TLS, *VOLUMES, *THREADS, *BIG, *BESIDE, *RECONNECT, *WATCH,
+        *MEMORY, *TREE, *IDLE, *LATENCY, *FAILOVER, *FLOOD, *large_tree("large"), *large_tree("huge"), *ROBUST, *BACKUP, *SCALING]
 BY_NAME = {row.name: row for row in ROWS}
 GROUPS = list(dict.fromkeys(row.group for row in ROWS))
 assert len(BY_NAME) == len(ROWS), "row names must be unique"

@@ -10,7 +10,7 @@ TITLES = {
     "one": "One client, one request at a time", "tls": "Mutual TLS",
     "volumes": "Flushes that take longer", "threads": "Four client threads",
     "recipes": "Lists, locks and registries", "zones": "Writes across zones", "bystanders": "Delay of other clients",
-    "big": "Long lists and large values", "watch": "Watches",
+    "regions": "Three regions", "big": "Long lists and large values", "watch": "Watches",
     "memory": "Memory, startup and snapshots", "tree": "The tree of a large installation", "idle": "Idle sessions",
     "large": "A large tree", "huge": "A very large tree, zkd alone",
     "latency": "Tail latency during snapshots, near zkd's maximum rate",

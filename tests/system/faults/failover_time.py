@@ -74,8 +74,8 @@ class FailoverClient(threading.Thread):
 class MeasuredEnsemble:
     """An ensemble, its clients, and what was measured: {signal: milliseconds of each round}."""
 
-    def __init__(self, kind):
-        self.ensemble = Ensemble(kind, extra={"initLimit": "10", "syncLimit": "5"})
+    def __init__(self, kind, ensemble_class=Ensemble):
+        self.ensemble = ensemble_class(kind, 3, {"initLimit": "10", "syncLimit": "5"})
         self.clients = [FailoverClient(number, self.ensemble) for number in range(CLIENTS)]
         self.gaps_ms = collections.defaultdict(list)
 

@@ -1,10 +1,11 @@
 """Is zkd ever worse than Apache ZooKeeper 3.9 when something is only slow?
 
-    tests/system/run faults/slow_schedules.py --zkd target/release/zkd [--schedules 100] [--first 0] [--jobs 4]        (as root)
+    tests/system/run faults/slow_schedules.py --zkd target/release/zkd [--schedules 100] [--first 0] [--jobs 4] [--distance 70]        (as root)
 
 A schedule is one fault or two, for the leader, a follower or all three servers, with or without TLS between them. Its number is
 its seed. The first schedules have each fault alone. Each server has a reader and a writer with sessions of 10 s, and the holder
-of a lock dies just before the faults begin. The same schedule runs against both kinds of servers.
+of a lock dies just before the faults begin. The same schedule runs against both kinds of servers. With --distance, the servers
+are that far apart from their first start on.
 
 zkd is worse if a time is longer by more than a second and a fifth, or if it loses more connections or sessions. Then the medians of
 three runs decide, because TCP's retransmissions and the clients' pauses are random. If zkd is still worse, it runs with
@@ -30,6 +31,7 @@ from typing import NamedTuple
 from support.certificates import Authority
 from support.client import Client, Refused
 from support.client_threads import ClientThreads
+from support.distance import Distance, add_distance_option, long_lines
 from support.ensemble import Member, apache39, zkd
 from support.network_namespaces import is_inside_router, run_inside_router
 from support.program import argument_parser
@@ -158,21 +160,23 @@ def measure(ensemble: SlowEnsemble, faults: list[Fault]) -> Result:
 
 def run_one(args: argparse.Namespace) -> None:
     kind, settings, own_settings = json.loads(args.one)
-    ensemble = SlowEnsemble(apache39 if kind == "apache" else zkd(args.zkd), settings)
-    for member, own in zip(ensemble, own_settings):
-        member.server.extra.update(own)
-    with ensemble:
-        print(json.dumps(measure(ensemble, schedule(args.first)[0])))
-        ensemble.crash(ensemble.running(), 0)
+    with long_lines(SIZE, args.distance or Distance()) as lines:
+        ensemble = SlowEnsemble(apache39 if kind == "apache" else zkd(args.zkd), settings, lines)
+        for member, own in zip(ensemble, own_settings):
+            member.server.extra.update(own)
+        with ensemble:
+            print(json.dumps(measure(ensemble, schedule(args.first)[0])))
+            ensemble.crash(ensemble.running(), 0)
 
 
-def compare(binary: str, number: int, tls: list[dict[str, str]]) -> str:
+def compare(number: int, tls: list[dict[str, str]]) -> str:
     """Prints the row of a schedule, and returns its verdict. `tls` has the TLS settings of each member."""
     faults, has_tls = schedule(number)
 
     def run(kind: str, congestion: str = "", **more: str) -> Result:
         one = json.dumps([kind, {**SETTINGS, **more}, tls if has_tls else []])
-        done = subprocess.run([sys.executable, __file__, "--zkd", binary, "--first", str(number), "--one", one,
+        # Of an option that is given twice, the last value applies.
+        done = subprocess.run([sys.executable, *sys.argv, "--first", str(number), "--one", one,
                                "--congestion", congestion], capture_output=True, text=True, check=False)
         assert done.returncode == 0, "schedule %d fails for %s:\n%s%s" % (number, kind, done.stdout, done.stderr)
         return Result(*json.loads(done.stdout))
@@ -198,6 +202,7 @@ def main() -> int:
     parser.add_argument("--schedules", type=int, default=100, metavar="N", help="how many to run (default 100)")
     parser.add_argument("--first", type=int, default=0, metavar="N", help="the number of the first one")
     parser.add_argument("--jobs", type=int, default=4, metavar="N", help="how many run at the same time (default 4)")
+    add_distance_option(parser)
     parser.add_argument("--one", help=argparse.SUPPRESS)
     parser.add_argument("--congestion", help=argparse.SUPPRESS)
     args = parser.parse_args()
@@ -211,7 +216,7 @@ def main() -> int:
         certificates = MemberCertificates(Authority(directory), as_jks=True)
         # In FIPS mode, Apache makes no reverse lookup, and so requires IP addresses in the certificates.
         tls = [{"sslQuorum": "true", "fips-mode": "false", **certificates.settings(number)} for number in range(1, SIZE + 1)]
-        runs = [pool.submit(compare, args.zkd, args.first + offset, tls) for offset in range(args.schedules)]
+        runs = [pool.submit(compare, args.first + offset, tls) for offset in range(args.schedules)]
         verdicts = Counter(run.result() for run in runs)
     print("; ".join("%s: %d" % pair for pair in verdicts.most_common()))
     return int("WORSE" in verdicts)

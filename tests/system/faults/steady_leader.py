@@ -1,14 +1,13 @@
 """Does the leader stay under full load, or on a bad network? A campaign; scripts/test-peers does not run it.
 
     tests/system/run faults/steady_leader.py --zkd target/release/zkd --minutes 30
-    tests/system/run faults/steady_leader.py --zkd target/release/zkd --minutes 30 --delay-ms 100 --loss 1
+    tests/system/run faults/steady_leader.py --zkd target/release/zkd --minutes 30 --distance 200,loss=1
 
 Three servers run with tickTime=2000 and the default peerTimeoutMs. Clients on all of them write and read as fast as they can,
 and a busy loop runs for each core. The campaign fails if the epoch changes, a client is disconnected, or a write does not take
 effect exactly once. It also counts how often followers have had to find their leader again.
 
-With --delay-ms or --loss there are no busy loops. Instead each IP packet between two servers is delayed or dropped, in each
-direction: 100 ms make a round trip of 200 ms. That needs root and /dev/net/tun (support/lossy_line.py).
+With --distance there are no busy loops.
 """
 import argparse
 import contextlib
@@ -21,8 +20,8 @@ from typing import Any
 
 from support.client import stat_of
 from support.comparisons import assert_equal
+from support.distance import add_distance_option, long_lines
 from support.ensemble import Ensemble, Member, zkd
-from support.lossy_line import lossy_line
 from support.network_namespaces import PartitionedEnsemble, is_inside_router, run_inside_router
 from support.program import argument_parser
 from support.request_bodies import read_body, set_data_body, zkwire
@@ -98,19 +97,18 @@ def campaign(ensemble: Ensemble, seconds: float, busy_loops: int) -> str:
 
 
 def campaign_on_bad_network(args: argparse.Namespace) -> str:
-    with lossy_line(SIZE, args.delay_ms, args.loss) as packets, PartitionedEnsemble(zkd(args.zkd), SIZE, SETTINGS) as ensemble:
+    with long_lines(SIZE, args.distance) as lines, PartitionedEnsemble(zkd(args.zkd), SIZE, SETTINGS) as ensemble:
         result = campaign(ensemble, args.minutes * 60, busy_loops=0)
-        assert packets[0] > 0, "the test is wrong: the servers' packets do not take the lossy line"
-        return "%s; %d packets delayed, %d dropped" % (result, packets[0], packets[1])
+        assert lines.carried > 0, "the test is wrong: the servers' packets do not take the long lines"
+        return "%s; %d packets delayed, %d dropped" % (result, lines.carried, lines.dropped)
 
 
 def main() -> int:
     parser = argument_parser(__doc__)
     parser.add_argument("--minutes", type=float, default=30, metavar="M", help="how long the load lasts (default 30)")
-    parser.add_argument("--delay-ms", type=float, default=0, metavar="MS", help="the one-way delay between servers")
-    parser.add_argument("--loss", type=float, default=0, metavar="PERCENT", help="the share of packets that is dropped")
+    add_distance_option(parser)
     args = parser.parse_args()
-    if not (args.delay_ms or args.loss):
+    if not args.distance:
         with Ensemble(zkd(args.zkd), SIZE, SETTINGS) as ensemble:
             print(campaign(ensemble, args.minutes * 60, busy_loops=len(os.sched_getaffinity(0))))
     elif is_inside_router():

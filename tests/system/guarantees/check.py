@@ -2,6 +2,7 @@
 
     scripts/check-guarantees                                     ten minutes on three zkd voters and an observer
     scripts/check-guarantees --ensemble zkd,apache39,zkd         the promises that Apache makes too
+    scripts/check-guarantees --distance 10/70/150,loss=0.1       in three regions
     scripts/check-guarantees --history DIR/history.jsonl         checks a history again; needs no server
 
 Each half minute is one round with a new ensemble, which has short timeouts and the default ones in turn. About 100 clients record
@@ -31,6 +32,7 @@ from guarantees.check_parts.holders import compile_holders
 from guarantees.check_parts.recipe_faults import RECIPE_FAULTS
 from guarantees.check_parts.rounds import Campaign, Tally, run_recipe_round
 from support import network_namespaces
+from support.distance import add_distance_option, at_distance
 
 ROUND_SECONDS = 30
 # The end of a round is for the last fault, the final reads and the checks.
@@ -58,6 +60,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--only", action="append", metavar="TEXT",
                         help=f"only the faults with this in their names; may be repeated. They are: {'; '.join(names)}")
     parser.add_argument("--timing", choices=[timing.name for timing in TIMINGS], help="only rounds with these timeouts")
+    add_distance_option(parser)
     parser.add_argument("--keep", type=Path, metavar="DIR", help="where to keep a round that fails (default: the temporary directory)")
     parser.add_argument("--history", type=Path, metavar="FILE", help="only check this kept history, of the servers that --ensemble names")
     parser.add_argument("--install", action="store_true", help="only build the checker, which needs Go and a network")
@@ -146,10 +149,11 @@ def main() -> int:
     if args.history:
         tally.add(args.history)
     else:
-        if args.faults:
-            kept = run_rounds(args, tally)
-        if args.recipe_faults and not kept:
-            kept = run_recipe_rounds(args, tally)
+        with at_distance(len(args.ensemble + args.observers), args.distance):
+            if args.faults:
+                kept = run_rounds(args, tally)
+            if args.recipe_faults and not kept:
+                kept = run_recipe_rounds(args, tally)
     tally.print()
     for directory in kept:
         print(f"the history and the servers' files are in {directory}")

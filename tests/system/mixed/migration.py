@@ -2,6 +2,7 @@
 
     tests/system/run mixed/migration.py --zkd target/release/zkd [--apache apache39] [--leader-first] [--baseline] [--rounds N]
     tests/system/run mixed/migration.py --zkd target/release/zkd --earlier PATH [--leader-first]
+    tests/system/run mixed/migration.py --zkd target/release/zkd --restart --distance 70/150/100 --tls
 
 Each server keeps its configuration file, its data directory and its ports, and only the program changes. A
 Curator client and kazoo clients write all the time. At the end every acknowledged write must be on every
@@ -10,8 +11,13 @@ write for each server that was replaced. Takes about a minute.
 
 The followers are replaced first and the leader last; --leader-first begins with the leader. --baseline first
 restarts an ensemble of Apache servers in the same order, to have times to compare with. --earlier tests a rolling
-upgrade from an earlier zkd binary instead.
+upgrade from an earlier zkd binary instead, and --restart a rolling restart of this one.
+
+With --distance or --tls, each server has a host of its own. Earlier releases of zkd may elect nobody at a distance, so their
+distance begins only after their first election. A zkd server must join its leader without leaving it again and again.
 """
+import argparse
+import contextlib
 import logging
 import os
 import shutil
@@ -20,14 +26,19 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Callable, Iterator
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException, NodeExistsError
 from kazoo.protocol.states import KazooState
 
+from support.certificates import Authority
 from support.client_programs import compile_java
+from support.distance import Distance, add_distance_option, long_lines
 from support.ensemble import Ensemble, Member, apache38, apache39, apache310, zkd
+from support.named_hosts import enter_network
 from support.program import argument_parser
+from support.tls_ensemble import MemberCertificates, TlsMember
 from support.waiting import PATIENCE_SECONDS, wait_until
 
 SETTINGS = {"tickTime": "1000", "preAllocSize": "1024"}
@@ -37,6 +48,12 @@ SESSION_TIMEOUT_SECONDS = 30
 KAZOO_CLIENTS = 2
 # How many writes each client must get acknowledged before the next server is replaced.
 ACKS = 50
+# At a distance, each of them takes up to two round trips.
+DISTANT_ACKS = 5
+SIZE = 3
+# How often a server that starts may give up an elected leader. Servers that start together can cause that once or twice.
+FALSE_STARTS_MAX = 2
+FALSE_START = "was elected but is not leading"
 
 
 class ReplaceableMember(Member):
@@ -58,6 +75,34 @@ class ReplaceableMember(Member):
 
 class ReplaceableEnsemble(Ensemble):
     member = ReplaceableMember
+
+
+class ReplaceableRemoteMember(ReplaceableMember, TlsMember):
+    """The same on a host of its own."""
+
+
+class ReplaceableRemoteEnsemble(Ensemble):
+    member = ReplaceableRemoteMember
+
+
+@contextlib.contextmanager
+def running_ensemble(kind: Callable, args: argparse.Namespace) -> Iterator[Ensemble]:
+    if not (args.distance or args.tls):
+        with ReplaceableEnsemble(kind, SIZE, SETTINGS) as ensemble:
+            yield ensemble
+        return
+    distance = args.distance or Distance()
+    ensemble = ReplaceableRemoteEnsemble(kind, SIZE, SETTINGS)
+    with tempfile.TemporaryDirectory(prefix="zk-test-") as directory, long_lines(SIZE, Distance() if args.earlier else distance) as lines:
+        if args.tls:
+            certificates = MemberCertificates(Authority(directory))
+            for member in ensemble:
+                # In FIPS mode, Apache makes no reverse lookup, and so requires IP addresses in the certificates.
+                member.server.extra |= {"sslQuorum": "true", "fips-mode": "false", **certificates.settings(member.number)}
+        with ensemble:
+            ensemble.wait_for_roles()
+            lines.set_distance(distance)
+            yield ensemble
 
 
 class MeasuredClient:
@@ -145,25 +190,28 @@ class MeasuredCuratorClient(MeasuredClient):
         self.thread.join()
 
 
-def wait_for_acks(clients):
-    goals = [len(client.ack_times) + ACKS for client in clients]
+def wait_for_acks(clients, args):
+    goals = [len(client.ack_times) + (DISTANT_ACKS if args.distance else ACKS) for client in clients]
     wait_until(lambda: all(len(client.ack_times) >= goal for client, goal in zip(clients, goals)),
                lambda: "some clients get no writes acknowledged: expected %s, got %s" % (
                    goals, [len(client.ack_times) for client in clients]))
 
 
-def replace_all(ensemble, kind, clients, is_leader_first, title):
+def replace_all(ensemble, kind, clients, args, title):
     """Replaces all servers by this kind, one by one; returns the longest time without an acknowledgement, in seconds."""
     leader = ensemble.wait_for_roles()
     order = [member for member in ensemble if member is not leader]
-    order.insert(0 if is_leader_first else len(order), leader)
+    order.insert(0 if args.leader_first else len(order), leader)
     longest = 0
     for member in order:
         before, began = "%s %s" % (member.server.name, member.mode()), time.monotonic()
         member.stop()
+        earlier_false_starts = member.log_text().count(FALSE_START)
         member.become(kind)
         ensemble.wait_for_roles()
-        wait_for_acks(clients)
+        false_starts = member.log_text().count(FALSE_START) - earlier_false_starts
+        assert false_starts <= FALSE_STARTS_MAX, "server %d has left a leader %d times" % (member.number, false_starts)
+        wait_for_acks(clients, args)
         gaps = {client.name: client.longest_gap(began) for client in clients}
         longest = max(longest, *gaps.values())
         print("%-22s server %d: %-21s -> %-21s longest time without an acknowledgement: %s" % (
@@ -177,9 +225,9 @@ def migrate(title, kinds, first_kind, args, curator_command):
 
     Returns (acknowledged writes, lost sessions, the longest gap for each kind in seconds).
     """
-    with ReplaceableEnsemble(first_kind, 3, SETTINGS) as ensemble:
+    with running_ensemble(first_kind, args) as ensemble:
         leader = ensemble.wait_for_roles()
-        hosts = ",".join("127.0.0.1:%d" % member.port for member in ensemble)
+        hosts = ",".join("%s:%d" % (member.host, member.port) for member in ensemble)
         clients = [MeasuredKazooClient("kazoo-%d" % number, hosts) for number in range(KAZOO_CLIENTS)]
         clients.append(MeasuredCuratorClient("curator", curator_command, hosts))
         with leader.connect() as client:
@@ -189,8 +237,8 @@ def migrate(title, kinds, first_kind, args, curator_command):
         for one in clients:
             one.start()
         try:
-            wait_for_acks(clients)
-            gaps = [replace_all(ensemble, kind, clients, args.leader_first, title) for kind in kinds]
+            wait_for_acks(clients, args)
+            gaps = [replace_all(ensemble, kind, clients, args, title) for kind in kinds]
         finally:
             for one in clients:
                 one.stop()
@@ -214,14 +262,20 @@ def main():
     parser.add_argument("--leader-first", action="store_true", help="replace the leader first instead of last")
     parser.add_argument("--baseline", action="store_true", help="first restart Apache servers in the same order")
     parser.add_argument("--rounds", type=int, default=1, help="how often to go to zkd and back (default 1)")
+    parser.add_argument("--restart", action="store_true", help="only restart zkd servers one by one")
+    parser.add_argument("--tls", action="store_true", help="with TLS between the servers; needs root")
+    add_distance_option(parser)
     args = parser.parse_args()
+    if args.distance or args.tls:
+        enter_network(SIZE)
     # kazoo logs each lost connection, and this test loses many.
     logging.getLogger("kazoo").setLevel(logging.CRITICAL)
     apache = {"apache38": apache38, "apache39": apache39, "apache310": apache310}[args.apache]
     with tempfile.TemporaryDirectory(prefix="zk-curator-") as directory:
         command = compile_java(directory, "Load")
-        if args.earlier:
-            _, lost, _ = migrate("upgrade", [zkd(args.zkd)], zkd(os.path.abspath(args.earlier)), args, command)
+        if args.earlier or args.restart:
+            title = "upgrade" if args.earlier else "rolling restart"
+            _, lost, _ = migrate(title, [zkd(args.zkd)], zkd(args.earlier or args.zkd), args, command)
             assert lost == 0, "%d sessions were lost" % lost
             return 0
         lost_by_apache = 0

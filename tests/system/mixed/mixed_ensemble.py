@@ -3,7 +3,7 @@
     tests/system/run mixed/mixed_ensemble.py --zkd target/release/zkd --ensemble zkd,apache38,zkd [--observers apache39] [--rounds N | --minutes N]
 
 The kinds are zkd, apache38, apache39 and apache310. Servers are numbered in this order; of servers with the same
-history, the one with the highest number leads.
+history, the one with the highest number leads. With --distance, each has a host of its own.
 
 In each round, clients make every kind of write (support/mixed_writers.py) while faults happen in random
 order. Then all servers run, and everything that they hold is compared (support/consistency.py). At the end
@@ -20,8 +20,11 @@ import time
 from support import mixed_writers, txn_log
 from support.client_threads import ClientThreads
 from support.consistency import ConsistencyChecker
+from support.distance import add_distance_option, at_distance
 from support.ensemble import Ensemble, apache38, apache39, apache310, zkd
 from support.mixed_writers import ROOT
+from support.named_hosts import enter_network
+from support.network_namespaces import PartitionedEnsemble
 from support.program import argument_parser
 from support.request_bodies import create_body, set_data_body
 from support.server_faults import (kill_all, kill_leader, kill_learner, log_txns_only_on_leader, pause_leader,
@@ -226,9 +229,12 @@ def main():
     parser.add_argument("--minutes", type=float, help="for each ensemble, instead of --rounds")
     parser.add_argument("--verbose", action="store_true", help="print a line for each round")
     parser.add_argument("--logs", metavar="DIR", help="copy the servers' logs and data to this directory")
+    add_distance_option(parser)
     args = parser.parse_args()
     kinds = {"zkd": zkd(args.zkd), "apache38": apache38, "apache39": apache39, "apache310": apache310}
     observers = [name for name in args.observers.split(",") if name]
+    if args.distance:
+        enter_network(max(len(names.split(",")) for names in args.ensemble) + len(observers))
     for names in args.ensemble:
         servers = names.split(",")
         unknown = set(servers + observers) - set(kinds)
@@ -237,8 +243,10 @@ def main():
         if len(servers) < 3:
             parser.error("expected three servers or more, got %s: two lose their quorum with each fault" % names)
         title = names + (" with the observers " + args.observers if observers else "")
-        ensemble = Ensemble([kinds[name] for name in servers + observers], extra=SETTINGS, observers=len(observers))
-        Run(args, title, ensemble).run()
+        members = [kinds[name] for name in servers + observers]
+        ensemble_class = PartitionedEnsemble if args.distance else Ensemble
+        with at_distance(len(members), args.distance):
+            Run(args, title, ensemble_class(members, len(members), SETTINGS, len(observers))).run()
     return 0
 
 

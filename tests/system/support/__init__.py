@@ -11,7 +11,7 @@
     pipelined_writers, mixed_writers       such clients, each with a model of what the servers must hold
     server_faults, network_namespaces      kill, pause and cut off servers
     slow_flushes, power_cuts               disks that are slow, or lose what was not flushed
-    relays, lossy_line                     slow, stalled and lossy links between servers
+    relays, distance                       stalled links between servers; delay, jitter, loss and bandwidth
     steady_clients                         real clients that report every change of their connection state
     greedy_clients                         clients that flood, leak znodes or watches, or do not read
     small_servers                          zkd servers with little memory and a small volume

@@ -42,7 +42,7 @@ ACLS = [
     ([(31, "digest", USER_ID)], [(31, "digest", USER_ID)]),
     ([(31, "auth", "")], [(31, "digest", USER_ID)]),
     ([(1, "world", "anyone"), (31, "auth", "")], [(1, "world", "anyone"), (31, "digest", USER_ID)]),
-    ([(31, "ip", "127.0.0.1"), (5, "digest", OTHER_ID)], [(31, "ip", "127.0.0.1"), (5, "digest", OTHER_ID)]),
+    ([(31, "ip", "0.0.0.0/0"), (5, "digest", OTHER_ID)], [(31, "ip", "0.0.0.0/0"), (5, "digest", OTHER_ID)]),
     ([(31, "world", "anyone"), (3, "ip", "10.0.0.0/8")], [(31, "world", "anyone"), (3, "ip", "10.0.0.0/8")]),
 ]
 

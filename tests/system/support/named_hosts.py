@@ -7,6 +7,7 @@ network namespace with one link to a router, as in network_namespaces.py. The te
         enter_network(3)
         subprocess.run([*on_host(2), "getent", "hosts", host_name(1)])
 """
+import ctypes
 import os
 import subprocess
 import sys
@@ -19,6 +20,7 @@ NAMESPACES_VARIABLE = "ZKD_TEST_NAMED_HOSTS"
 # Where `ip` keeps network namespaces alive.
 NAMESPACES = Path("/run/netns")
 NO_IPV6_ON_NEW_LINKS = Path("/proc/sys/net/ipv6/conf/default/disable_ipv6")
+CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 
 _host_count = 0
 
@@ -37,7 +39,6 @@ def enter_network(hosts: int) -> None:
     The namespaces and the files are mounts that only this program and its children see. So they end with it, even after
     SIGKILL, and the machine's own /etc/hosts stays as it is.
     """
-    global _host_count
     if NAMESPACES_VARIABLE not in os.environ:
         # No proxy can be reached from there, and clients would try one for every name but localhost.
         environment = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
@@ -46,6 +47,19 @@ def enter_network(hosts: int) -> None:
         os.execvpe("unshare", ["unshare", "--net", "--mount", "--propagation", "private", sys.executable, *sys.argv], environment)
     # A program that this one starts must make its own namespaces.
     del os.environ[NAMESPACES_VARIABLE]
+    build_network(hosts)
+
+
+def enter_network_now(hosts: int) -> None:
+    """Like enter_network, for a child process that has only one thread. It is not started again."""
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET | CLONE_NEWNS) != 0:
+        raise OSError(ctypes.get_errno(), "cannot make network namespaces, which needs root")
+    subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+    build_network(hosts)
+
+
+def build_network(hosts: int) -> None:
+    global _host_count
     NAMESPACES.mkdir(exist_ok=True)
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", NAMESPACES], check=True)
     numbers = range(1, hosts + 1)

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from support import slow_flushes
+from support.distance import Lines
 from support.ensemble import Member
-from support.lossy_line import lossy_line
 from support.name_server import NameServer
 from support.named_hosts import host_name
 from support.network_namespaces import PartitionedEnsemble
@@ -29,8 +29,9 @@ def delay_file(member: Member) -> Path:
 class SlowEnsemble(PartitionedEnsemble):
     """Each fault is a method that takes the servers and a strength, and returns when the fault has ended."""
 
-    def __init__(self, kind: Callable, settings: dict[str, str]) -> None:
+    def __init__(self, kind: Callable, settings: dict[str, str], lines: Lines) -> None:
         super().__init__(kind, SIZE, settings)
+        self.lines = lines
         self.name_server = NameServer(NAME_SERVER)
         resolver = Path(self[1].server.work, "resolv.conf")
         resolver.write_text("nameserver %s\n" % NAME_SERVER)
@@ -67,8 +68,9 @@ class SlowEnsemble(PartitionedEnsemble):
         self.name_server.delays = {}
 
     def latency(self, members: list[Member], seconds: float) -> None:
-        with lossy_line(SIZE, 1000 * seconds, 0, [member.number for member in members]):
-            time.sleep(LASTING_SECONDS)
+        self.lines.add_delay([member.number for member in members], seconds)
+        time.sleep(LASTING_SECONDS)
+        self.lines.add_delay([], 0)
 
     def partition(self, members: list[Member], seconds: float) -> None:
         for member in members:

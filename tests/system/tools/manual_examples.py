@@ -320,8 +320,8 @@ def membership(record: Record, lab: Lab) -> None:
     for name in (*MEMBERS, "zk4"):
         lab[name].sh("systemctl stop zkd")
     lab["zk4"].sh("sed -i /^dynamicConfigFile=/d " + CONFIG)
-    append(lab["zk4"], CONFIG, block_text("two-sites.md", "A standby site", "properties"))
-    Reader(record, lab["zk4"]).run("two-sites.md: A standby site")
+    append(lab["zk4"], CONFIG, block_text("sites.md", "A standby site", "properties"))
+    Reader(record, lab["zk4"]).run("sites.md: A standby site")
 
 
 def backups(record: Record, lab: Lab) -> None:
