@@ -7,7 +7,7 @@
 //! observer 4 · apache 3                a member without a vote · a scripted peer in a server's place
 //! outside 4 [observer] · lose members of N     a server that is no member yet · N's files with the members are lost
 //! group 1 2 3 · weight 3 0             servers of one group · the weight of a server's vote
-//! set window 3 | snapshots 8 | leaderServes no | localSessions | masters | readonlymode | autocreate no | alone | together | pings | reconfig | standalone no
+//! set window 3 | snapshots 8 | leaderServes no | localSessions | masters | readonlymode | autocreate no | alone | together | pings | reconfig [no] | standalone no
 //! set epochTxns 5 | keepClientConnections false | forceSnapshotSync | syncs 1 | memoryForOneTree | bootstrapOnce | syncEnabled false | earlyCommit true | retryMs 0 | peerTimeoutMs 5000
 //! set latencyMs 650                    delays all messages between servers; a learner needs twice that to connect
 //! set syncLimit 15                     in ticks; initLimit is twice that
@@ -440,6 +440,7 @@ impl World {
             ["alone"] => settings.standalone = true,
             ["together"] => settings.standalone = false,
             ["reconfig"] => settings.reconfig_enabled = true,
+            ["reconfig", "no"] => settings.reconfig_enabled = false,
             ["standalone", "no"] => settings.standalone_enabled = false,
             ["pings"] => self.pings = true,
             other => return Err(format!("nothing is called {other:?}")),

@@ -298,7 +298,9 @@ impl World {
             self.trace(|world| format!("-- {} has new server lines", world.name(node)));
             self.servers[node].members = Membership::settled(lines);
         }
-        if self.servers[node].process.is_some() && (self.plan.begins_standalone || self.random.u32(0..3) == 0) {
+        // A paused process would not react to SIGTERM, and would go on with the old lines.
+        let is_killed = self.plan.begins_standalone || self.servers[node].paused;
+        if self.servers[node].process.is_some() && (is_killed || self.random.u32(0..3) == 0) {
             self.die(node, Death::Kill);
         } else {
             self.stop_one(node);

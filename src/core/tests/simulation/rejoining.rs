@@ -82,7 +82,8 @@ impl World {
         let leader_works = self.servers[joiner.leader].process.is_some()
             && of_leader.mode == Mode::Leader
             && of_leader.epoch == joiner.epoch;
-        leader_works && self.runs(node, joiner.boot) && self.invariants.role_status[node].epoch == 0
+        let is_member = self.invariants.members.in_force.server(sid(node)).is_some();
+        leader_works && is_member && self.runs(node, joiner.boot) && self.invariants.role_status[node].epoch == 0
     }
 
     pub(crate) fn check_rejoining(&mut self) {
@@ -148,6 +149,6 @@ impl World {
         // One attempt to join can fail, and then the member avoids that leader for a while (E6).
         let attempt = tick * u64::from(plan.timing.init_limit.max(plan.timing.connect_limit));
         let avoids = tick.max(5 * ms(plan.timing.election.finalize_wait.0));
-        duplicate + attempt + avoids * 5 / 4
+        duplicate + attempt + avoids * 3 / 2
     }
 }

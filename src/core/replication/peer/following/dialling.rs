@@ -145,7 +145,7 @@ impl Dialling {
             LearnerPort::Quorum => {
                 let cause = peer.why_leader_is_too_old(self.target());
                 // The leader may need more voters than this server thinks. With equal times, those could take turns for ever.
-                let jitter = Millis(peer.random.u64(..=peer.avoid_time().0 / 4));
+                let jitter = Millis(peer.random.u64(..=peer.avoid_time().0 / 2));
                 Leave::avoiding(self.target(), peer.avoid_time() + jitter, cause.as_deref().unwrap_or(reason))
             }
             LearnerPort::ObserverMaster => Leave::because(reason),

@@ -119,7 +119,7 @@ impl Serving {
     /// INFORM: an observer gets a txn together with its commit.
     fn inform(&mut self, peer: &mut PeerState, zxid: Zxid, txn: Bytes) -> Outcome {
         self.check_order(peer, zxid)?;
-        check_txn(peer, &txn, zxid)?;
+        check_txn(peer, &txn, zxid, self.epoch)?;
         peer.append(zxid, txn, Origin::NoClientRecorded);
         peer.commit(zxid);
         Ok(())
@@ -350,7 +350,7 @@ impl Learner {
                     received.ages.add(age.0);
                 }
                 serving.check_order(peer, zxid)?;
-                check_txn(peer, &txn, zxid)?;
+                check_txn(peer, &txn, zxid, serving.epoch)?;
                 serving.log(peer, zxid, txn);
             }
             Packet::Flushed(zxid) => serving.leader_flushed = zxid,

@@ -369,7 +369,7 @@ impl Learner {
                 format!("the leader sent {zxid}, which was not in the history of epoch {}", peer.epochs.current);
             return self.ask_for_snapshot(peer, now, &reason);
         }
-        check_txn(peer, &txn, zxid)?;
+        check_txn(peer, &txn, zxid, synchronisation.epoch.number)?;
         synchronisation.last = zxid;
         synchronisation.received.push_back((zxid, txn));
         Ok(())
@@ -439,9 +439,9 @@ impl Learner {
     }
 }
 
-/// Checks a txn of the leader. One that does not decode must not get into the log (zab.md 12.2). Nor must a reconfiguration
-/// whose quorums this server could not evaluate.
-pub(super) fn check_txn(peer: &mut PeerState, txn: &[u8], zxid: Zxid) -> Outcome {
+/// Checks a txn of the leader of `epoch`. One that does not decode must not get into the log (zab.md 12.2). Nor must a
+/// reconfiguration whose quorums this server could not evaluate.
+pub(super) fn check_txn(peer: &mut PeerState, txn: &[u8], zxid: Zxid, epoch: Epoch) -> Outcome {
     match crate::wire::txn::LogEntry::decode(txn) {
         Ok(entry) if entry.header.zxid == zxid => {}
         Ok(entry) => {
@@ -450,6 +450,8 @@ pub(super) fn check_txn(peer: &mut PeerState, txn: &[u8], zxid: Zxid) -> Outcome
         Err(error) => return Err(Leave::because(format!("txn {zxid} does not decode: {error}"))),
     }
     match reconfiguration(txn) {
+        // The leader tells the configuration that its epoch begins with, as it does after a snapshot.
+        Ok(_) if zxid.epoch() < epoch => Ok(()),
         Ok(Some(members)) if !peer.reconfigures() && !members.same_quorums(peer.members()) => {
             Err(peer.refuse_members())
         }
