@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
 use zkd_core::database::storage::last_logged::write_last_logged;
 use zkd_core::wire::ids::Zxid;
 
@@ -27,6 +28,24 @@ enum Loss {
 }
 
 impl World {
+    /// A server without a vote may have accepted the epoch of one that never came to lead. A leader does not step down for it, as
+    /// in Apache, so it cannot follow. Its log tells the operator to resynchronise it.
+    pub(crate) fn resynchronise_servers_without_a_vote(&mut self) {
+        let Some((epoch, leader)) = self.invariants.leaders.newest() else { return };
+        for node in 0..self.servers.len() {
+            if self.servers[leader].members.is_voter(sid(node)) || self.servers[node].process.is_none() {
+                continue;
+            }
+            let accepted = read_epoch(&*self.servers[node].disk, EpochFile::Accepted).ok().flatten();
+            if accepted.is_none_or(|accepted| accepted <= epoch) || !self.invariants.role_status[leader].serves {
+                continue;
+            }
+            self.trace(|world| format!("an operator resynchronises {}", world.name(node)));
+            self.die(node, Death::Kill);
+            self.remove_files(node, Loss::Disk { autocreate: false });
+        }
+    }
+
     /// Stops a server, and removes or replaces files. Only one server at a time recovers from that.
     pub(crate) fn lose_files(&mut self, node: usize) {
         let server = &self.servers[node];
@@ -50,6 +69,10 @@ impl World {
         if !self.is_tolerated(node, loss) {
             return;
         }
+        self.remove_files(node, loss);
+    }
+
+    fn remove_files(&mut self, node: usize, loss: Loss) {
         self.trace(|world| format!("{} loses files: {loss:?}", world.name(node)));
         self.recovering = Some(node);
         let server = &mut self.servers[node];

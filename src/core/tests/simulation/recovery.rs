@@ -32,6 +32,7 @@ impl World {
                 }
             }
             Phase::Calm => {
+                self.resynchronise_servers_without_a_vote();
                 self.check_rejoining();
                 if self.is_healed() {
                     self.stop_clients();

@@ -82,8 +82,7 @@ impl World {
         let leader_works = self.servers[joiner.leader].process.is_some()
             && of_leader.mode == Mode::Leader
             && of_leader.epoch == joiner.epoch;
-        let is_member = self.invariants.members.in_force.server(sid(node)).is_some();
-        leader_works && is_member && self.runs(node, joiner.boot) && self.invariants.role_status[node].epoch == 0
+        leader_works && self.runs(node, joiner.boot) && self.invariants.role_status[node].epoch == 0
     }
 
     pub(crate) fn check_rejoining(&mut self) {
