@@ -48,7 +48,7 @@ fn pieces<'a>(
 }
 
 fn from_learner<'a>(data: impl Iterator<Item = &'a [u8]>) -> (Vec<Read>, bool) {
-    let mut stream = FromLearnerDecoder::new(FIELD_BYTES_MAX);
+    let mut stream = FromLearnerDecoder::default();
     pieces(data, |buffer, read| {
         let mut packets = Vec::new();
         let is_good = stream.take(buffer, &mut packets).is_ok();
@@ -58,7 +58,7 @@ fn from_learner<'a>(data: impl Iterator<Item = &'a [u8]>) -> (Vec<Read>, bool) {
 }
 
 fn from_leader<'a>(data: impl Iterator<Item = &'a [u8]>) -> (Vec<Read>, bool) {
-    let mut stream = FromLeaderDecoder::new(FIELD_BYTES_MAX, TreeOptions::default());
+    let mut stream = FromLeaderDecoder::new(TreeOptions::default());
     pieces(data, |buffer, read| {
         let mut arrivals = Vec::new();
         let is_good = stream.take(buffer, &mut arrivals).is_ok();

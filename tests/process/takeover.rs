@@ -86,7 +86,7 @@ fn an_invalid_property_is_a_warning_at_the_start_and_an_error_in_a_reload() {
 }
 
 #[test]
-fn a_follower_says_that_a_transaction_is_above_its_limit() {
+fn a_follower_carries_a_transaction_above_its_limit() {
     let mut ensemble = Ensemble::start(3, "");
     let leader = ensemble.leader();
     let follower = ensemble.sids().find(|sid| *sid != leader).expect("a follower");
@@ -94,7 +94,9 @@ fn a_follower_says_that_a_transaction_is_above_its_limit() {
     ensemble[follower].set_variable("ZKD_SETTINGS", "jute.maxbuffer=2000");
     ensemble[follower].start();
     ensemble[leader].connect().create("/large", &"x".repeat(100_000)).expect("the others are a quorum");
-    eventually("it names the limit", || {
-        ensemble[follower].log().contains("set jute.maxbuffer to the same value").then_some(())
-    });
+    let has_it = |server: &Server| server.connect().get("/large").ok().filter(|(data, _)| data.len() == 100_000);
+    eventually("the follower has the znode", || has_it(&ensemble[follower]));
+    ensemble[follower].stop();
+    ensemble[follower].start();
+    eventually("it has read its own log", || has_it(&ensemble[follower]));
 }

@@ -100,6 +100,8 @@ pub use written::{CheckedValue, SettingOrigin, WrittenSettings};
 
 use self::dynamic_file::DYNAMIC_FILE;
 use self::spellings::SpellingConflict;
+use crate::database::storage::snapshot::RECORD_BYTES_MAX;
+use crate::database::tree::{TreeOptions, TtlEncoding};
 use crate::wire::ids::Sid;
 
 /// How a snapshot file is compressed, as given by the suffix of its name.
@@ -349,11 +351,22 @@ impl Config {
         self.data_log_dir.as_ref().unwrap_or(&self.data_dir)
     }
 
-    /// The longest field of a record in the log and between servers, bytes.
+    /// The options for a tree that hashes names with this seed.
+    #[must_use]
+    pub const fn tree_options(&self, hash_seed: u64) -> TreeOptions {
+        let ttl_encoding = match (self.extended_types, self.emulate_353) {
+            (false, _) => TtlEncoding::None,
+            (true, false) => TtlEncoding::TopByte,
+            (true, true) => TtlEncoding::TopBit,
+        };
+        TreeOptions { hash_seed, ttl_encoding, digest: self.digest }
+    }
+
+    /// The longest txn that this server makes, and that an Apache server with these settings reads, bytes.
     #[must_use]
     pub fn record_bytes_max(&self) -> usize {
         let extra_bytes = self.frame_extra_bytes.unwrap_or(self.frame_bytes_max).max(1024);
-        self.frame_bytes_max.saturating_add(extra_bytes)
+        self.frame_bytes_max.saturating_add(extra_bytes).min(RECORD_BYTES_MAX)
     }
 
     fn override_with(&mut self, overrides: &[(String, String)]) -> Result<(), ConfigError> {

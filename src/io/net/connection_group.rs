@@ -169,6 +169,7 @@ mod tests {
         );
         let (session, op) = (SessionId::NONE, OpCode::SET_DATA);
         WriteRequest {
+            is_repeated: false,
             connection,
             session,
             xid: 1,

@@ -5,6 +5,7 @@
 
 mod learners;
 mod pacing;
+mod queue_limit;
 mod receiver;
 mod sender;
 mod signs_of_life;
@@ -33,8 +34,9 @@ use zkd_core::time::{self};
 use zkd_core::wire::ids::{LinkId, Sid};
 
 use self::pacing::{Pacing, TransferState};
+use self::queue_limit::QueueLimit;
 use self::receiver::{is_unreadable, receive_from_leader};
-use self::sender::{Outgoing, send_all};
+use self::sender::{Outgoing, PacketWriter, send_all};
 use self::signs_of_life::{SharedSender, SignsOfLife};
 use super::PeerInputSink;
 use super::ensemble_addresses::EnsembleAddresses;
@@ -56,8 +58,8 @@ const IN_FLIGHT_BYTES_MAX: usize = 512 << 20;
 pub struct QuorumPortConfig {
     /// How long connecting to the leader may take.
     pub connect: Duration,
-    /// `jute.maxbuffer` plus its extra size: the longest field of a packet, bytes.
-    pub field_bytes_max: usize,
+    /// `jute.maxbuffer` plus its extra size: the longest txn that this server makes, bytes.
+    pub txn_bytes_max: usize,
     /// How many bytes may be queued for all learners together.
     pub queued_bytes_max: usize,
     /// Options for a database that the leader sends.
@@ -97,7 +99,7 @@ struct Learners {
 /// The sending side of one connection. Dropping it closes the connection.
 struct Link {
     /// The socket of a learner, kept to reset the connection.
-    socket: Option<Socket>,
+    socket: Option<Arc<Socket>>,
     queue: mpsc::UnboundedSender<Outgoing>,
     /// Bytes in the queue.
     unsent: Arc<AtomicUsize>,
@@ -222,7 +224,7 @@ impl QuorumPort {
 
     /// Whether a learner with this many queued bytes is given up. If memory is short, that is the one with the most.
     fn is_too_long(&self, unsent: usize, links: &BTreeMap<LinkId, Link>) -> bool {
-        if unsent <= self.config.field_bytes_max.saturating_mul(IN_FLIGHT_PACKETS).min(IN_FLIGHT_BYTES_MAX) {
+        if unsent <= self.config.txn_bytes_max.saturating_mul(IN_FLIGHT_PACKETS).min(IN_FLIGHT_BYTES_MAX) {
             return false;
         }
         let queues = || links.values().map(|link| link.unsent.load(Relaxed));
@@ -314,8 +316,8 @@ impl QuorumPort {
                 config.sasl.authenticate_to(&mut stream, &addresses, config.connect).await?;
                 inputs.send(Input::LeaderConnected(link));
                 let (reader, writer) = stream.into_split();
-                let decoder =
-                    FromLeaderDecoder::new(config.field_bytes_max, config.tree).loading_with(LoaderThreads::boxed);
+                let decoder = FromLeaderDecoder::new(config.tree).loading_with(LoaderThreads::boxed);
+                let writer = PacketWriter { stream: writer, limit: QueueLimit::new(None) };
                 let sending = send_all(writer, link, outgoing, counted, database, Arc::clone(&inputs), Arc::default());
                 tokio::select! {
                     ended = receive_from_leader(reader, decoder, link, &inputs) => ended,

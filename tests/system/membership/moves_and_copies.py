@@ -30,7 +30,7 @@ from support.waiting import wait_until
 STATIC, ENABLED, RECONFIGURED = VARIANTS = ("static members", "reconfigEnabled", "after a reconfiguration")
 SERVES, REFUSES = "serves", "refuses"
 SETTINGS = {"tickTime": "500", "snapCount": "20", "skipACL": "yes", "preAllocSize": "64"}
-DOUBT = "leave out a majority of the voters"
+DOUBT = "give no vote to a quorum of the voters"
 
 
 class Site:

@@ -181,6 +181,14 @@ fn notices(members: &[Member]) -> Vec<Finding> {
         if let Some(id) = leader.and_then(|leader| other_ensemble(info, leader)) {
             say(Subject::Data, &format!("has the data of another ensemble, {id}"));
         }
+        // Beyond the limit, it is a problem.
+        let is_slightly_behind = member.behind.is_some_and(|behind| (1..=BEHIND_MAX).contains(&behind));
+        if is_slightly_behind && info.serves && info.lag_ms.is_none() {
+            say(
+                Subject::Lag,
+                "is behind, and its lag in seconds was not checked: it or its leader cannot measure that",
+            );
+        }
         // It may be meant only to vote.
         if member.lacks_client_port() && !no_client_can_connect(members) {
             say(Subject::Service, "has no client port");
@@ -576,6 +584,15 @@ mod tests {
         members[0].behind = Some(BEHIND_MAX + 1);
         members[0].info.as_mut().unwrap().lag_ms = Some(150);
         assert_eq!(judge(&members, true).level, Level::Healthy);
+    }
+
+    #[test]
+    fn the_verdict_says_if_a_lag_cannot_be_measured() {
+        let mut members = ensemble(["follower", "leader", "follower"]);
+        members[0].behind = Some(82);
+        assert!(judge_named(&members, &[]).text.contains("Server 1 is behind, and its lag in seconds was not checked"));
+        members[0].info.as_mut().unwrap().lag_ms = Some(150);
+        assert_eq!(judge_named(&members, &[]).text, "Healthy: all members are up.");
     }
 
     #[test]

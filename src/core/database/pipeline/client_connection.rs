@@ -179,6 +179,8 @@ pub struct WriteRequest {
     pub identities: Identities,
     /// When the request came in.
     pub received_at: Instant,
+    /// Whether it was sent to a leader before, and has not got through.
+    pub is_repeated: bool,
 }
 
 impl ClientConnection {

@@ -24,7 +24,7 @@ const LEADING_ZEROS: usize = 4;
 /// server do not fit the files.
 pub(super) fn is_damage(disk: &dyn Disk, error: &RecoveryError) -> bool {
     match error {
-        RecoveryError::Log(error) => is_log_damage(disk, error),
+        RecoveryError::Log(error) => is_log_damage(error),
         RecoveryError::LostWithSnapshot { .. } | RecoveryError::NoGoodSnapshot { .. } => true,
         // There is a `snapshot.0`, and it cannot be loaded.
         RecoveryError::LogWithoutSnapshot { .. } => list_snapshots(disk).is_ok_and(|files| !files.is_empty()),
@@ -34,11 +34,11 @@ pub(super) fn is_damage(disk: &dyn Disk, error: &RecoveryError) -> bool {
 }
 
 /// As [`is_damage`], for an error in the log.
-pub(super) fn is_log_damage(disk: &dyn Disk, error: &LogError) -> bool {
+pub(super) fn is_log_damage(error: &LogError) -> bool {
     match &error.fault {
         LogFault::Io(error) => is_media_error(error),
-        LogFault::Length { .. } => is_intact_record(disk, &error.file, error.offset).is_ok_and(|intact| !intact),
         LogFault::Header { .. }
+        | LogFault::Length { .. }
         | LogFault::Checksum { .. }
         | LogFault::Altered
         | LogFault::Incomplete

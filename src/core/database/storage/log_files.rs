@@ -295,7 +295,7 @@ impl<'d> LogWalk<'d> {
 
     /// Returns `None` at the end of the file.
     fn next_in_file(&mut self) -> Result<Option<Zxid>, LogError> {
-        let Some(step) = self.reader.as_mut().map(LogReader::advance) else { return Ok(None) };
+        let Some(step) = self.reader.as_mut().map(|reader| reader.advance_on(self.disk)) else { return Ok(None) };
         if !matches!(step, Ok(LogStep::Record)) {
             let has_skipped_damage = self.skip_or_end(step)?;
             if !has_skipped_damage {
@@ -377,12 +377,7 @@ impl<'d> LogWalk<'d> {
     /// Ends the current file at a torn or damaged record that no good one follows, or refuses to give that record up.
     fn end_at_bad_record(&mut self, offset: u64, kind: TailKind, fault: LogFault) -> Result<(), LogError> {
         let io = |error| LogFault::Io(error).at(&self.file, offset);
-        let is_only_too_long =
-            matches!(fault, LogFault::Length { .. }) && is_intact_record(self.disk, &self.file, offset).map_err(io)?;
         let altered = altered_txn(self.disk, &self.file, offset, self.body_bytes_max).map_err(io)?;
-        if is_only_too_long {
-            return Err(fault.at(&self.file, offset));
-        }
         let is_altered_and_needed = altered.is_some_and(|zxid| zxid > self.done);
         let is_last_file = self.files.len() == 0;
         if !is_last_file {

@@ -50,7 +50,7 @@ pub struct RecoveryOptions {
     pub autocreate: bool,
     /// `zookeeper.snapshot.trust.empty`: if there are logs and no snapshot, the logs are replayed from an empty tree.
     pub trust_empty_snapshot: bool,
-    /// The longest txn in bytes: jute.maxbuffer and its extra size.
+    /// The longest txn whose length is believed before its checksum is verified, in bytes: jute.maxbuffer and its extra size.
     pub body_bytes_max: usize,
     /// Whether the server is a member of an ensemble. A member gets txns that it has lost from a leader. A standalone
     /// server must not start without them.

@@ -666,7 +666,7 @@ fn errors_that_are_not_damage_are_not_repaired() {
     assert!(is_refused(&disk, member()), "logs without a snapshot");
     snapshot(&disk, 0);
     assert!(!is_refused(&disk, member()));
-    assert!(is_refused(&disk, RecoveryOptions { body_bytes_max: 10, ..member() }), "a lowered jute.maxbuffer");
+    assert!(!is_refused(&disk, RecoveryOptions { body_bytes_max: 10, ..member() }), "a lowered jute.maxbuffer");
     disk.edit(Dir::Logs, &name, |bytes| bytes.extend(record_of(2, OpCode(99), Txn::CreateSession(1)))).expect("a log");
     assert!(is_refused(&disk, member()), "a txn of a newer version");
 }

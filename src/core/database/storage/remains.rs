@@ -164,7 +164,7 @@ fn each_txn(disk: &dyn Disk, file: &LogFile, body_bytes_max: usize, mut each: im
     let Ok(source) = disk.open(Dir::Logs, &file.name, offset) else { return };
     let mut reader = LogReader::continue_at(source, offset, &file.name, body_bytes_max);
     loop {
-        if !matches!(reader.advance(), Ok(LogStep::Record)) {
+        if !matches!(reader.advance_on(disk), Ok(LogStep::Record)) {
             if !matches!(reader.rest(), Ok(Rest::Records)) {
                 return;
             }

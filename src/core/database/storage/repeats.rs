@@ -24,8 +24,8 @@ impl EarlierRecords {
             let mut reader = LogReader::continue_at(source, start, &file.name, body_bytes_max);
             loop {
                 // After damage, `rest` goes on to the next good record.
-                let is_at_record =
-                    matches!(reader.advance(), Ok(LogStep::Record)) || matches!(reader.rest(), Ok(Rest::Records));
+                let is_at_record = matches!(reader.advance_on(disk), Ok(LogStep::Record))
+                    || matches!(reader.rest(), Ok(Rest::Records));
                 if !is_at_record || reader.offset() >= end {
                     break;
                 }

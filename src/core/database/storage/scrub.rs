@@ -68,7 +68,7 @@ fn find_log_damage(
     if last >= durable
         && first_error().is_some()
         && let Some(error) = first_error()
-        && is_log_damage(disk, &error)
+        && is_log_damage(&error)
     {
         return Ok(Some(error.to_string()));
     }
@@ -76,7 +76,7 @@ fn find_log_damage(
         match walk.advance() {
             Ok(Some(zxid)) => last = zxid,
             Ok(None) => return Ok(Some(format!("the log ends at {last}, but was written up to {durable}"))),
-            Err(error) if is_log_damage(disk, &error) => return Ok(Some(error.to_string())),
+            Err(error) if is_log_damage(&error) => return Ok(Some(error.to_string())),
             Err(LogError { fault: LogFault::Io(error), .. }) => return Err(error),
             Err(error) => return Err(io::Error::other(error)),
         }

@@ -104,7 +104,8 @@ pub enum SnapshotFault {
     },
 }
 
-/// The longest record that is read, in bytes. In Apache the limit is the reader's jute.maxbuffer.
+/// The longest record that is read, in bytes: in a snapshot, in the log, and from another member. In Apache the limit is the
+/// reader's jute.maxbuffer, so a member may be unable to carry what another has accepted.
 pub const RECORD_BYTES_MAX: usize = 1 << 30;
 
 /// Reads a whole snapshot and checks its checksums.

@@ -8,7 +8,10 @@ use std::io::{self, Read};
 
 use bytes::BufMut;
 
+use super::Disk;
+use super::damage::is_intact_record;
 use super::read_buffer::ReadBuffer;
+use super::snapshot::RECORD_BYTES_MAX;
 use crate::wire::ids::Zxid;
 use crate::wire::jute::JuteError;
 
@@ -208,6 +211,24 @@ impl<R: Read> LogReader<R> {
         self.buffer.consume(self.record_length);
         self.record_length = 0;
         self.step().map_err(|fault| fault.at(&self.file, self.offset()))
+    }
+
+    /// Like [`Self::advance`], for a log on this disk. Another member may have accepted a txn above this reader's limit. Its
+    /// checksum is verified before it gets any memory, because the length may be garbage.
+    ///
+    /// # Errors
+    /// As for [`Self::advance`].
+    pub fn advance_on(&mut self, disk: &dyn Disk) -> Result<LogStep, LogError> {
+        let step = self.advance();
+        let Err(LogError { fault: LogFault::Length { found, .. }, offset, .. }) = step else { return step };
+        let Some(length) = usize::try_from(found).ok().filter(|length| *length <= RECORD_BYTES_MAX) else {
+            return step;
+        };
+        if !is_intact_record(disk, &self.file, offset).map_err(|error| self.fault(LogFault::Io(error)))? {
+            return step;
+        }
+        self.body_bytes_max = length;
+        self.advance()
     }
 
     fn step(&mut self) -> Result<LogStep, LogFault> {

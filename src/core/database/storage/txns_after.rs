@@ -108,7 +108,7 @@ pub fn find_txns_after(
         } else {
             open(disk, file, body_bytes_max)?
         };
-        if let Some(result) = search.read(&mut reader, &files)? {
+        if let Some(result) = search.read(disk, &mut reader, &files)? {
             return Ok(result);
         }
     }
@@ -127,7 +127,7 @@ fn go_to(disk: &dyn Disk, position: &RecordPosition, body_bytes_max: usize) -> O
     let source = disk.open(Dir::Logs, &position.file, position.offset).ok()?;
     let mut reader = LogReader::continue_at(source, position.offset, &position.file, body_bytes_max);
     let is_there =
-        matches!(reader.advance(), Ok(LogStep::Record)) && reader.zxid().is_ok_and(|zxid| zxid == position.zxid);
+        matches!(reader.advance_on(disk), Ok(LogStep::Record)) && reader.zxid().is_ok_and(|zxid| zxid == position.zxid);
     is_there.then_some(reader)
 }
 
@@ -149,11 +149,12 @@ impl LogSearch<'_> {
     /// Reads one file. Returns the result if the search ends there.
     fn read(
         &mut self,
+        disk: &dyn Disk,
         reader: &mut BoxedLogReader,
         later: &slice::Iter<'_, LogFile>,
     ) -> Result<Option<TxnsAfter>, LogError> {
         loop {
-            match reader.advance() {
+            match reader.advance_on(disk) {
                 Ok(LogStep::Record) => {}
                 // If txns are missing here, the next txn does not follow.
                 Ok(LogStep::End | LogStep::Torn) => return Ok(None),

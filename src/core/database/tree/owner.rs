@@ -51,6 +51,13 @@ impl ZnodeOwner {
         }
     }
 
+    /// Whether a server with other settings may have stored this owner for a time to live.
+    #[must_use]
+    pub const fn may_be_ttl(owner: i64) -> bool {
+        let mark = owner & !TTL_MAX_MS;
+        mark == TTL_MARK || mark == CONTAINER
+    }
+
     /// Encodes the owner for storage.
     #[must_use]
     pub const fn to_stored(self) -> i64 {
@@ -89,6 +96,13 @@ mod tests {
         }
         let ttl = ZnodeOwner::Ttl(5).to_stored();
         assert_eq!(ZnodeOwner::from_stored(ttl, TtlEncoding::None), ZnodeOwner::Session(SessionId(ttl)));
+    }
+
+    #[test]
+    fn sessions_of_large_ids_are_not_taken_for_ttls() {
+        assert!(ZnodeOwner::may_be_ttl(ZnodeOwner::Ttl(5).to_stored()) && ZnodeOwner::may_be_ttl(i64::MIN | 5));
+        let started_at = 0x01a0_0000_0000 << 16 >> 8;
+        assert!([1, 128, 255].into_iter().all(|id: i64| !ZnodeOwner::may_be_ttl(id << 56 | started_at)));
     }
 
     #[test]

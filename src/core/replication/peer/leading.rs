@@ -279,6 +279,7 @@ impl Leader {
     pub(super) fn learner_gone(&mut self, peer: &mut PeerState, link: LinkId) {
         let Some(learner) = remove_learner(&mut self.learners, peer, link) else { return };
         self.duplicates.remove(&link);
+        self.note_hang_up(peer, &learner);
         if let Some(sid) = learner.sid {
             let has_other_connection = self.learners.values().any(|other| other.sid == Some(sid) && other.is_synced());
             if !has_other_connection {

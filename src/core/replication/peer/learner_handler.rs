@@ -291,7 +291,8 @@ pub(super) fn too_new(info: LearnerInfo, peer: &PeerState) -> Option<String> {
     }
     // A server whose files have no version may have newer members in its database than this learner has.
     let config_version = peer.membership().newest_version();
-    if info.config_version > config_version {
+    let has_same_quorums = sid_of(info).is_some_and(|sid| peer.has_same_static_quorums(sid));
+    if info.config_version > config_version && !has_same_quorums {
         return Some(format!("its configuration {:x} is newer than {config_version:x}", info.config_version));
     }
     None

@@ -39,6 +39,10 @@ impl QuorumPeer {
                 AfterRole::Avoid { leader, duration } => election.avoid(leader, now.instant + duration),
                 AfterRole::HandOver(named) => hand_over = Some(named),
             }
+            if matches!(&self.role, Role::Leading(leader) if leader.may_have_unreadable_txn(&self.state)) {
+                // Even a vote for nobody would delay an election among Apache servers. An earlier release begins a second later.
+                not_before += 2 * self.state.avoid_time();
+            }
         }
         let mut local = None;
         let mut upstream = Upstream::Leader;

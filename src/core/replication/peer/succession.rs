@@ -92,9 +92,8 @@ impl<'a> Succession<'a> {
     /// a leader that has the new configuration, and until then the removed voters cannot be stopped.
     fn best(self, is_eligible: impl Fn(Sid, &LearnerHandler) -> bool) -> Option<(Sid, &'a LearnerHandler)> {
         let Self { peer, now, .. } = self;
-        let removals = |sid| {
-            self.told().filter_map(|learner| learner.sid).filter(|at| peer.members.is_removed_at(*at, sid)).count()
-        };
+        let removals =
+            |sid| self.told().filter_map(|learner| learner.sid).filter(|at| peer.is_removed_at(*at, sid)).count();
         self.candidates().filter(|(sid, learner)| is_eligible(*sid, learner)).max_by_key(|&(sid, learner)| {
             let Rank { is_available, priority } = peer.rank(sid);
             // The criteria, the most important first.
@@ -204,7 +203,7 @@ impl<'a> Succession<'a> {
                 now.instant >= from + factor * peer.sync_limit()
             };
             // A rolling change of the static configuration must not be set back.
-            learner.steady_since.is_some_and(has_waited) && !peer.members.has_other_voters(sid, peer.members())
+            learner.steady_since.is_some_and(has_waited) && !peer.has_other_voters(sid, peer.members())
         };
         let is_better = |sid| peer.rank(sid) > peer.rank(peer.me());
         let best = self.best(|sid, learner| is_better(sid) && is_due(sid, learner) && self.obstacle(sid).is_none());

@@ -15,7 +15,7 @@ use crate::database::pipeline::{
     TxnPreparer, WriteRequest, makes_ephemeral,
 };
 use crate::database::session::{EndedSessions, Session, SessionOwner, Sessions};
-use crate::database::tree::Tree;
+use crate::database::tree::{Tree, ZnodeOwner};
 use crate::events::Event;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
 use crate::replication::zab::{LearnerRequest, next_members};
@@ -109,12 +109,19 @@ impl WriteCoordinator {
     }
 
     /// Ends sessions that have ephemerals but are missing in the session table, which should not happen (SE-08).
+    /// Without `extendedTypesEnabled`, a time to live looks like such a session.
     pub(super) fn close_orphans(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
         let mut orphans: Vec<_> = {
             let database = peer.database.read();
             let sessions = database.tree().ephemeral_sessions();
             sessions.filter(|id| !database.sessions().contains_key(id)).collect()
         };
+        if orphans.extract_if(.., |owner| ZnodeOwner::may_be_ttl(owner.0)).count() > 0 {
+            warn!(
+                "znodes with a TTL do not expire while this server leads; set extendedTypesEnabled and emulate353TTLNodes as \
+                 they were when those were created"
+            );
+        }
         orphans.sort_unstable();
         for session in orphans {
             warn!(%session, "closing a session that has ephemerals but is not in the session table");

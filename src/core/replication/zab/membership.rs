@@ -23,19 +23,35 @@ pub struct Membership {
     reported: BTreeMap<Sid, ServerSpec>,
     /// A server that is an observer whatever the configurations say: that of `zkd migrate trial`, which no member lists.
     guest: Option<Sid>,
+    /// `oraclePath` is set, so either of two earlier voters may have committed alone.
+    has_oracle: bool,
 }
 
 impl Membership {
     /// A membership with no change in progress.
     #[must_use]
     pub const fn settled(committed: Ensemble) -> Self {
-        Self { committed, proposed: None, earlier: Vec::new(), version_min: 0, reported: BTreeMap::new(), guest: None }
+        Self {
+            committed,
+            proposed: None,
+            earlier: Vec::new(),
+            version_min: 0,
+            reported: BTreeMap::new(),
+            guest: None,
+            has_oracle: false,
+        }
     }
 
     /// The same, for a server that observes whatever the configurations say.
     #[must_use]
     pub fn with_guest(self, guest: Option<Sid>) -> Self {
         Self { guest, ..self }
+    }
+
+    /// The same, for a server with or without `oraclePath`.
+    #[must_use]
+    pub fn with_oracle(self, has_oracle: bool) -> Self {
+        Self { has_oracle, ..self }
     }
 
     /// The members in a server's configuration files. `proposed` is ignored unless it is newer than `committed`.
@@ -55,7 +71,7 @@ impl Membership {
         let proposed = config.proposed.clone().map(Ensemble::from_members).transpose()?;
         let proposed = if config.reconfig { proposed } else { None };
         let guest = if config.is_guest { config.my_id } else { None };
-        Ok(Self::with_proposed(committed, proposed).with_guest(guest))
+        Ok(Self::with_proposed(committed, proposed).with_guest(guest).with_oracle(config.quorum.oracle.is_some()))
     }
 
     /// The active configuration: the last committed one, or the static configuration.
@@ -105,7 +121,17 @@ impl Membership {
     #[must_use]
     pub fn can_reach_earlier_quorums(&self) -> bool {
         let can_vote = |sid| self.addressed().any(|members| members.is_voter(sid)) || self.reported.contains_key(&sid);
-        self.earlier.iter().all(|members| members.is_quorum(can_vote))
+        self.earlier.iter().all(|members| members.is_quorum(can_vote) || self.meets_every_quorum(members, can_vote))
+    }
+
+    /// Whether these servers include every voter of `earlier` that still is one, and the removed voters are no quorum of it. Then
+    /// one of them has each txn that it has committed, and it can commit no more without them.
+    pub(super) fn meets_every_quorum(&self, earlier: &Ensemble, is_in: impl Fn(Sid) -> bool) -> bool {
+        let is_kept = |sid: &Sid| self.committed.is_voter(*sid);
+        let may_have_served_alone = self.has_oracle && earlier.voters().count() == 2;
+        !may_have_served_alone
+            && !earlier.is_quorum(|sid| !is_kept(&sid))
+            && earlier.voters().filter(is_kept).all(is_in)
     }
 
     fn has_address_of_candidate(&self, sid: Sid) -> bool {
@@ -416,6 +442,32 @@ mod tests {
         assert!(membership.server(Sid(2)).is_none() && !membership.is_electable(Sid(2)), "it counts by its ID alone");
         assert!(!is_quorum(&membership, &[1, 4, 5]) && !is_quorum(&membership, &[1, 2, 3]));
         assert!(is_quorum(&membership, &[1, 2, 4]) && is_quorum(&membership, &[2, 3, 4, 5]));
+    }
+
+    #[test]
+    fn half_of_the_earlier_voters_suffice_only_if_they_are_all_that_are_kept() {
+        let changed = |from: &[i64], to: &[i64]| {
+            let mut membership = Membership::settled(members(0, to));
+            membership.require(&[members(0, from)]);
+            membership
+        };
+        let halved = changed(&[1, 2, 3, 4, 5, 6], &[4, 5, 6]);
+        assert!(halved.can_reach_earlier_quorums() && is_quorum(&halved, &[4, 5, 6]) && !is_quorum(&halved, &[5, 6]));
+        assert!(!is_quorum(&changed(&[1, 2, 3, 4], &[1, 2, 3, 4, 5, 6, 7]), &[3, 4, 6, 7]), "1 and 2 may have gone on");
+        assert!(!changed(&[1, 2, 3, 4, 5], &[4, 5]).can_reach_earlier_quorums());
+        assert!(is_quorum(&changed(&[1, 2], &[2]), &[2]));
+        assert!(!changed(&[1, 2], &[2]).with_oracle(true).can_reach_earlier_quorums());
+    }
+
+    #[test]
+    fn groups_decide_whether_the_removed_voters_are_a_quorum() {
+        let entries: String = (1..=5).map(|id| format!("server.{id}=h:1:2\n")).collect();
+        let earlier = Ensemble::parse(&format!("{entries}group.1=1\ngroup.2=2\ngroup.3=3:4:5")).unwrap();
+        for (kept, suffice) in [(&[3, 4, 5][..], false), (&[1, 2], true), (&[1, 3], false), (&[1, 3, 4], true)] {
+            let mut membership = Membership::settled(members(0, kept));
+            membership.require(std::slice::from_ref(&earlier));
+            assert_eq!(is_quorum(&membership, kept), suffice, "{kept:?}");
+        }
     }
 
     #[test]

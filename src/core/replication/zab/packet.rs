@@ -53,7 +53,7 @@ const UNLEASED: i32 = 0x7a6b_6414;
 const CONFIRMED: i32 = 0x7a6b_6415;
 const ENDED: i32 = 0x7a6b_6416;
 
-/// The limit on the data of CARDS, MOVE, UNHEARD and ENDED, which must not depend on `jute.maxbuffer`, bytes.
+/// The limit on the data of CARDS, MOVE, UNHEARD and ENDED, bytes.
 const OWN_DATA_BYTES_MAX: usize = 512 * 1024;
 
 /// One packet. Leader and learner use some types with different fields; then there is a variant for each.
@@ -285,9 +285,7 @@ const UNLEASED_MARK: &[u8; 4] = b"ulz1";
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PacketError {
     /// A field is longer than allowed.
-    #[error(
-        "a field of {length} bytes is too large, because the limit is {max}; set jute.maxbuffer to the same value on all servers"
-    )]
+    #[error("a field of {length} bytes is too large, because the limit is {max}")]
     TooLong {
         /// The length of the field.
         length: i32,

@@ -6,6 +6,7 @@ use super::packet::{Packet, PacketError, Recipient, SNAPSHOT_SIGNATURE, whole_pa
 use crate::database::pipeline::{DatabaseBuilder, NewZnodeLoader, SameThreadLoader};
 use crate::database::storage::snapshot::RECORD_BYTES_MAX;
 use crate::database::storage::snapshot_body::{BodyProgress, SnapshotBodyFault, SnapshotBodyReader};
+use crate::database::storage::txn_log::BODY_BYTES_MAX_DEFAULT;
 use crate::database::tree::TreeOptions;
 use crate::wire::ids::Zxid;
 
@@ -30,24 +31,21 @@ pub enum StreamError {
 }
 
 /// Decodes what a leader receives from a learner.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct FromLearnerDecoder {
-    field_bytes_max: usize,
+    /// Whether a valid packet has come. Until then the bytes may be anybody's, and get little memory.
+    has_packet: bool,
 }
 
 impl FromLearnerDecoder {
-    /// `field_bytes_max` is `jute.maxbuffer` and its extra size.
-    #[must_use]
-    pub const fn new(field_bytes_max: usize) -> Self {
-        Self { field_bytes_max }
-    }
-
     /// Takes all complete packets from `buffer`.
     ///
     /// # Errors
     /// See [`StreamError`]: close the connection.
     pub fn take(&mut self, buffer: &mut BytesMut, packets: &mut Vec<Packet>) -> Result<(), StreamError> {
-        take_packets(buffer, Recipient::Leader, self.field_bytes_max, |packet| {
+        let bytes_max = if self.has_packet { RECORD_BYTES_MAX } else { BODY_BYTES_MAX_DEFAULT };
+        take_packets(buffer, Recipient::Leader, bytes_max, |packet| {
+            self.has_packet = true;
             packets.push(packet);
             true
         })
@@ -66,7 +64,6 @@ pub enum LeaderMessage {
 /// Decodes what a learner receives from its leader.
 #[derive(Debug)]
 pub struct FromLeaderDecoder {
-    field_bytes_max: usize,
     options: TreeOptions,
     new_loader: NewZnodeLoader,
     /// The snapshot that is being received: from SNAP to its signature.
@@ -84,10 +81,10 @@ struct PartialSnapshot {
 }
 
 impl FromLeaderDecoder {
-    /// `field_bytes_max` is `jute.maxbuffer` and its extra size; `options` make the tree.
+    /// `options` make the tree.
     #[must_use]
-    pub fn new(field_bytes_max: usize, options: TreeOptions) -> Self {
-        Self { field_bytes_max, options, new_loader: SameThreadLoader::boxed, snapshot: None, arena: BytesMut::new() }
+    pub fn new(options: TreeOptions) -> Self {
+        Self { options, new_loader: SameThreadLoader::boxed, snapshot: None, arena: BytesMut::new() }
     }
 
     /// Selects how the znodes of a snapshot are loaded.
@@ -119,7 +116,7 @@ impl FromLeaderDecoder {
             // An incomplete packet at the end is copied to the next buffer, so it is waste too.
             let whole_bytes: usize = whole_packets(buffer).map(|(_, length)| length).sum();
             let is_sparse = whole_bytes < buffer.capacity() / 8 * 7;
-            take_packets(buffer, Recipient::Learner, self.field_bytes_max, |mut packet| {
+            take_packets(buffer, Recipient::Learner, RECORD_BYTES_MAX, |mut packet| {
                 match &mut packet {
                     Packet::Snap(zxid) => snap = Some(*zxid),
                     Packet::Proposal { txn, .. }
@@ -210,13 +207,32 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_learner_that_has_sent_a_packet_may_announce_a_long_one() {
+        let announce = |length: usize| {
+            let mut head = Packet::Ack(Zxid(1)).to_bytes()[..12].to_vec();
+            head.extend_from_slice(&(length as u32).to_be_bytes());
+            BytesMut::from(&head[..])
+        };
+        let introduced = || {
+            let mut decoder = FromLearnerDecoder::default();
+            decoder.take(&mut BytesMut::from(&Packet::Ack(Zxid(1)).to_bytes()[..]), &mut Vec::new()).expect("a packet");
+            decoder
+        };
+        assert!(FromLearnerDecoder::default().take(&mut announce(3 << 20), &mut Vec::new()).is_err());
+        assert!(introduced().take(&mut announce(RECORD_BYTES_MAX + 1), &mut Vec::new()).is_err());
+        let mut buffer = announce(RECORD_BYTES_MAX);
+        assert!(introduced().take(&mut buffer, &mut Vec::new()).is_ok());
+        assert!(buffer.capacity() < 1000, "memory follows the bytes that arrive");
+    }
+
+    #[test]
     fn a_txn_keeps_its_buffer_only_if_complete_packets_fill_that() {
         let packet = Packet::Proposal { zxid: Zxid(1), txn: vec![7; 500_000].into() }.to_bytes();
         let keeps_buffer = |missing: usize| {
             let mut buffer = BytesMut::from(&packet.repeat(2)[..2 * packet.len() - missing]);
             let mut messages = Vec::new();
             let memory = buffer.as_ptr_range();
-            FromLeaderDecoder::new(1 << 20, TreeOptions::default()).take(&mut buffer, &mut messages).expect("valid");
+            FromLeaderDecoder::new(TreeOptions::default()).take(&mut buffer, &mut messages).expect("valid");
             matches!(&messages[0], LeaderMessage::Packet(Packet::Proposal { txn, .. }) if memory.contains(&txn.as_ptr()))
         };
         assert_eq!([0, 1].map(keeps_buffer), [true, false]);

@@ -86,4 +86,10 @@ impl PeerFeatures {
     pub fn takes_urgent_packets(self) -> bool {
         self >= Self::V0_6
     }
+
+    /// Whether it reads a txn above its own `jute.maxbuffer`.
+    #[must_use]
+    pub fn carries_any_txn(self) -> bool {
+        self >= Self::V0_6
+    }
 }

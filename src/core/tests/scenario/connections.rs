@@ -35,9 +35,6 @@ pub(crate) struct Link {
     to_leader: (FromLearnerDecoder, BytesMut),
 }
 
-/// The longest field on the wire, bytes.
-const FIELD_BYTES_MAX: usize = 2 << 20;
-
 impl Link {
     fn end_of(&self, node: Node) -> usize {
         usize::from(self.nodes[LEADER_END] == node)
@@ -159,8 +156,8 @@ impl World {
             nodes: [learner, leader],
             numbers: [number, leader_number],
             open: [true; 2],
-            to_learner: (FromLeaderDecoder::new(FIELD_BYTES_MAX, TREE), BytesMut::new()),
-            to_leader: (FromLearnerDecoder::new(FIELD_BYTES_MAX), BytesMut::new()),
+            to_learner: (FromLeaderDecoder::new(TREE), BytesMut::new()),
+            to_leader: (FromLearnerDecoder::default(), BytesMut::new()),
         });
         if is_server {
             self.learner_connected(leader, leader_number, id, self.proof_of(learner));

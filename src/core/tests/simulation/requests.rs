@@ -70,10 +70,14 @@ pub(crate) enum Request {
 
 pub(crate) const EPHEMERAL: i32 = 1;
 pub(crate) const SEQUENTIAL: i32 = 2;
+/// The znode has a time to live that outlasts the run.
+pub(crate) const WITH_TTL: i32 = 5;
+const TTL_MS: i64 = 86_400_000;
 
 impl Request {
     pub(crate) fn op(&self) -> OpCode {
         match self {
+            Self::Create { flags: WITH_TTL, .. } => OpCode::CREATE_TTL,
             Self::Create { .. } => OpCode::CREATE,
             Self::SetData { .. } => OpCode::SET_DATA,
             Self::Delete { .. } => OpCode::DELETE,
@@ -115,6 +119,9 @@ impl Request {
                 out.buffer(Some(data.as_bytes()));
                 out.extend_from_slice(OPEN_ACL.as_bytes());
                 out.int(*flags);
+                if *flags == WITH_TTL {
+                    out.long(TTL_MS);
+                }
             }
             Self::SetData { path, data, version } => {
                 out.ustring(path);

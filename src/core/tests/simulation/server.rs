@@ -115,7 +115,7 @@ pub(crate) enum Death {
 
 impl Server {
     pub(crate) fn new(node: usize, plan: &Plan) -> Self {
-        let members = Membership::settled(plan.members_of(node));
+        let members = Membership::settled(plan.members_of(node)).with_oracle(plan.has_oracle);
         let waits_for_data = plan.spares_wait_for_data() && node >= plan.voters + plan.observers;
         Self {
             node,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use zkd_core::replication::peer::Mode;
-use zkd_core::replication::zab::{Ensemble, EnsembleRecord, Membership};
+use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
 use zkd_core::wire::ids::Sid;
 
 use super::bit_rot::Rot;
@@ -131,53 +131,61 @@ impl World {
         let mut configurations = self.configurations_of(survivors.iter().copied());
         if self.plan.reconfigures {
             configurations.push(self.invariants.members.in_force.clone());
-            let outdated = survivors.iter().filter_map(|node| self.members_with_outdated_files(*node));
-            configurations.extend(outdated.flat_map(Membership::earlier).cloned());
+            configurations.extend(survivors.iter().flat_map(|node| self.members_that_files_lack(*node)));
         }
         // Servers that have given way wait for the one with the data.
         let has_data = !self.plan.begins_standalone || survivors.contains(&0);
         // A server with the new lines may not know where the removed voters are, so none of those can lead it.
-        let has_kept_majority = self.plan.new_lines.as_ref().is_none_or(|lines| {
-            let has_new_lines = |node: &usize| self.servers[*node].members.committed() == lines;
-            let is_required = configurations.iter().any(|members| members.same_quorums(&self.plan.ensemble));
-            !is_required
-                || !survivors.iter().any(has_new_lines)
-                || self.plan.ensemble.is_quorum(|sid| lines.is_voter(sid) && votes(sid))
-        });
-        has_data
-            && has_kept_majority
-            && !survivors.is_empty()
-            && configurations.iter().all(|members| self.is_quorum(members, votes))
+        let has_new_lines =
+            |node: &usize| Some(self.servers[*node].members.committed()) == self.plan.new_lines.as_ref();
+        let old = &self.plan.ensemble;
+        if let Some(lines) = self.plan.new_lines.as_ref().filter(|_| survivors.iter().any(has_new_lines)) {
+            if configurations.iter().any(|members| members.same_quorums(old)) && !has_all_writes(old, lines, votes) {
+                return false;
+            }
+            if survivors.iter().all(has_new_lines) {
+                configurations.retain(|members| !members.same_quorums(old));
+            }
+        }
+        has_data && !survivors.is_empty() && configurations.iter().all(|members| self.is_quorum(members, votes))
     }
 
-    /// Files that were set back look edited. If they leave out most voters of the data, the server needs one that they name, and that has its members.
+    /// Files that were set back look edited. If the voters in them may lack a write, the server needs one that they name, and that
+    /// has its members.
     fn awaits_newer_members(&self, node: usize, survivors: &BTreeSet<usize>) -> bool {
-        let Some(members) = self.members_with_outdated_files(node) else { return false };
-        let mut named = members.committed().servers().map(|(sid, _)| node_of(sid));
-        let in_data = members.earlier().iter().map(Ensemble::version).max().unwrap_or(0);
-        let is_newer = |other: usize| self.servers[other].members.committed().version() >= in_data;
-        !members.can_reach_earlier_quorums() && !named.any(|other| survivors.contains(&other) && is_newer(other))
+        let in_data = self.members_that_files_lack(node);
+        let Some(newest) = in_data.last() else { return false };
+        let in_files = self.servers[node].members.committed();
+        let votes = |sid| survivors.contains(&node_of(sid)) && self.can_vote(node_of(sid));
+        let mut named = in_files.servers().map(|(sid, _)| node_of(sid));
+        let is_newer = |other: usize| self.servers[other].members.committed().version() >= newest.version();
+        !in_data.iter().all(|members| has_all_writes(members, in_files, votes))
+            && !named.any(|other| survivors.contains(&other) && is_newer(other))
     }
 
     /// Whether a server with the old lines requires the vote of a survivor whose address no survivor can tell it. That one may have
     /// the newest history, and then it is not viable (docs/internals/replication.md).
     fn cannot_learn_of_added_voter(&self, node: usize, survivors: &BTreeSet<usize>) -> bool {
         let Some(lines) = &self.plan.new_lines else { return false };
-        let Some(members) = &self.invariants.role_status[node].membership else { return false };
-        if self.servers[node].process.is_none() || members.committed() == lines {
+        let in_files = self.servers[node].members.committed();
+        if in_files == lines {
             return false;
         }
-        let is_unknown = |other: &usize| members.may_lead(sid(*other)) && !members.is_electable(sid(*other));
-        let can_tell = |other: &usize| {
-            members.committed().is_voter(sid(*other)) && self.servers[*other].members.committed() == lines
-        };
-        survivors.iter().any(is_unknown) && !survivors.iter().any(can_tell)
+        let is_added = |other: &usize| lines.is_voter(sid(*other)) && !in_files.is_voter(sid(*other));
+        let can_tell =
+            |other: &usize| in_files.is_voter(sid(*other)) && self.servers[*other].members.committed() == lines;
+        survivors.iter().any(is_added) && !survivors.iter().any(can_tell)
     }
 
-    /// What a running server requires, if its files may lack a reconfiguration that is in its log.
-    fn members_with_outdated_files(&self, node: usize) -> Option<&Membership> {
-        let is_relevant = self.invariants.members.are_files_outdated && self.servers[node].process.is_some();
-        self.invariants.role_status[node].membership.as_ref().filter(|_| is_relevant)
+    /// The configurations in a server's data, if its files were set back behind them.
+    fn members_that_files_lack(&self, node: usize) -> Vec<Ensemble> {
+        if !self.invariants.members.are_files_outdated {
+            return Vec::new();
+        }
+        let in_data = self.invariants.members_in_data(node);
+        let files = &self.servers[node].members;
+        let is_in_files = |members: &Ensemble| members.version() <= files.newest().version();
+        if in_data.iter().all(is_in_files) { Vec::new() } else { in_data }
     }
 
     fn is_quorum(&self, members: &Ensemble, is_in: impl Fn(Sid) -> bool) -> bool {
@@ -209,4 +217,13 @@ impl World {
         survivors.extend((0..servers).filter(|node| self.is_hung(*node)));
         self.block(|from, to| from < servers && to < servers && survivors.contains(&from) != survivors.contains(&to));
     }
+}
+
+/// Whether the voters that `old` and `new` have in common hold every write that `old` has acknowledged. That was on more than half
+/// of its voters, so half of them suffice. zkd promises this only if no other common voter is missing.
+fn has_all_writes(old: &Ensemble, new: &Ensemble, votes: impl Fn(Sid) -> bool) -> bool {
+    let kept: Vec<_> = old.voters().filter(|sid| new.is_voter(*sid)).collect();
+    let present = kept.iter().filter(|sid| votes(**sid)).count();
+    let voters = old.voters().count();
+    2 * present > voters || 2 * present == voters && present == kept.len()
 }

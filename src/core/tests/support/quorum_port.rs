@@ -14,9 +14,6 @@ use zkd_core::wire::ids::{LinkId, Sid, SnapshotId};
 
 use super::environment::{ConnId, Environment, LEADER_END, LEARNER_END, Work};
 
-/// The longest field on the wire, bytes.
-const FIELD_BYTES_MAX: usize = 2 << 20;
-
 /// Something to send to a learner.
 pub(crate) enum Message {
     Bytes(Vec<u8>),
@@ -190,7 +187,7 @@ pub(crate) trait QuorumPortExecutor: Environment {
 
     /// A learner has connected.
     fn learner_connected(&mut self, node: Self::Node, link: LinkId, conn: ConnId, proof: Proof) {
-        let stream = FromLearnerDecoder::new(FIELD_BYTES_MAX);
+        let stream = FromLearnerDecoder::default();
         let learner = LearnerLink { conn, stream, buffer: BytesMut::new(), waiting: VecDeque::new(), sending: None };
         self.quorum_port(node).learners.insert(link, learner);
         self.give(node, Input::LearnerConnected(link, proof));
@@ -206,7 +203,7 @@ pub(crate) trait QuorumPortExecutor: Environment {
 
     /// Connects to a leader, or to an observer master, instead of any other.
     fn dial_leader(&mut self, node: Self::Node, link: LinkId, to: Sid, port: LearnerPort, timeout: Millis) {
-        let stream = FromLeaderDecoder::new(FIELD_BYTES_MAX, self.storage(node).tree);
+        let stream = FromLeaderDecoder::new(self.storage(node).tree);
         let leader = LeaderLink { link, conn: None, stream, buffer: BytesMut::new() };
         if let Some(conn) = self.quorum_port(node).leader.replace(leader).and_then(|old| old.conn) {
             self.hang_up(conn, LEARNER_END);

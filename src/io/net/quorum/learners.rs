@@ -16,8 +16,9 @@ use zkd_core::replication::peer::Input;
 use zkd_core::replication::zab::{FromLearnerDecoder, LearnerInfo, Packet, Proof, Standing};
 use zkd_core::wire::ids::{LinkId, Sid};
 
+use super::queue_limit::QueueLimit;
 use super::receiver::{is_unreadable, receive_from_learner};
-use super::sender::send_all;
+use super::sender::{PacketWriter, send_all};
 use super::signs_of_life::SharedSender;
 use super::{KnownLearner, Learners, Link, QuorumPortConfig};
 use crate::net::PeerInputSink;
@@ -26,8 +27,6 @@ use crate::security::tls::{PeerCertificate, Stream};
 use crate::security::wall_clock;
 use crate::sockets::listen::listen_for_servers;
 
-/// An urgent packet cannot overtake what the kernel has queued, which would be megabytes. This much takes 0.1 s at 10 Mbit/s.
-const SOCKET_QUEUE_BYTES: u32 = 128 << 10;
 /// How long to wait after `accept` has failed, and after the first failed attempt to listen. Later attempts wait longer.
 const RETRY: Duration = Duration::from_millis(50);
 /// After n failed attempts to listen, zkd waits n times [`RETRY`], but never more than this many times.
@@ -79,8 +78,8 @@ impl LearnerAcceptor {
         let (acceptor, counted) = (Arc::clone(self), Arc::clone(&unsent));
         let known_by_link = Arc::<OnceLock<KnownLearner>>::default();
         let known = Arc::clone(&known_by_link);
-        crate::platform::limit_unsent(&SockRef::from(&socket), SOCKET_QUEUE_BYTES);
-        let to_reset = SockRef::from(&socket).try_clone().ok();
+        let to_reset = SockRef::from(&socket).try_clone().ok().map(Arc::new);
+        let limit = QueueLimit::new(to_reset.clone());
         let sender = Arc::<SharedSender>::default();
         let task_sender = Arc::clone(&sender);
         let mut links = self.learners.links.lock();
@@ -124,9 +123,9 @@ impl LearnerAcceptor {
                 }
                 Ok(())
             };
-            let decoder = FromLearnerDecoder::new(config.field_bytes_max);
+            let decoder = FromLearnerDecoder::default();
             let sending = send_all(
-                writer,
+                PacketWriter { stream: writer, limit },
                 link,
                 outgoing,
                 Arc::clone(&counted),

@@ -17,6 +17,7 @@ use zkd_core::replication::zab::{Packet, SNAPSHOT_SIGNATURE, first_packets_lengt
 use zkd_core::wire::ids::{LinkId, SnapshotId};
 
 use super::KnownLearner;
+use super::queue_limit::QueueLimit;
 use crate::net::PeerInputSink;
 use crate::security::tls::WriteSide;
 
@@ -51,10 +52,26 @@ impl Outgoing {
     }
 }
 
+/// The writing half of a connection.
+pub(super) struct PacketWriter {
+    pub(super) stream: WriteSide,
+    pub(super) limit: QueueLimit,
+}
+
+impl PacketWriter {
+    async fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if !bytes.is_empty() {
+            self.stream.write_all(bytes).await?;
+            self.limit.note_written(bytes.len());
+        }
+        Ok(())
+    }
+}
+
 /// Sends what is queued until the connection ends. `unsent` counts the queued bytes. `learner` is the one at the other end,
 /// once it is known.
 pub(super) async fn send_all(
-    mut writer: WriteSide,
+    mut writer: PacketWriter,
     link: LinkId,
     outgoing: mpsc::UnboundedReceiver<Outgoing>,
     unsent: Arc<AtomicUsize>,
@@ -74,7 +91,7 @@ pub(super) async fn send_all(
             Some(Outgoing::Snapshot(start)) => {
                 send_snapshot(&mut writer, link, start, &database, &inputs, learner.get()).await?;
             }
-            Some(Outgoing::End) => return writer.shutdown().await,
+            Some(Outgoing::End) => return writer.stream.shutdown().await,
             // A batch has taken those.
             Some(Outgoing::Bytes(..) | Outgoing::Urgent(_)) | None => {}
         }
@@ -101,7 +118,7 @@ impl KnownLearner {
 
 /// Writes a batch in parts of whole packets, each after the urgent packets that have been queued by then.
 async fn send_batch(
-    writer: &mut WriteSide,
+    writer: &mut PacketWriter,
     link: LinkId,
     batch: &[u8],
     queue: &mut SendQueue<'_>,
@@ -111,7 +128,7 @@ async fn send_batch(
     let mut sent_bytes = 0;
     let mut rest = batch;
     loop {
-        let (mut part, later) = rest.split_at(first_packets_length(rest, PROGRESS_BYTES));
+        let (mut part, later) = rest.split_at(first_packets_length(rest, writer.limit.part_bytes()));
         let mut urgent = std::mem::take(&mut queue.urgent);
         if !urgent.is_empty() && part.len() <= BATCH_BYTES {
             urgent.extend_from_slice(std::mem::take(&mut part));
@@ -130,13 +147,13 @@ async fn send_batch(
         rest = later;
         queue.sort_new();
     }
-    writer.flush().await?;
+    writer.stream.flush().await?;
     unsent.fetch_sub(sent_bytes, Relaxed);
     Ok(())
 }
 
 async fn send_snapshot(
-    writer: &mut WriteSide,
+    writer: &mut PacketWriter,
     link: LinkId,
     start: SnapshotStart,
     database: &SharedDatabase,
@@ -170,7 +187,7 @@ async fn send_snapshot(
         }
     }
     writer.write_all(SNAPSHOT_SIGNATURE).await?;
-    writer.flush().await?;
+    writer.stream.flush().await?;
     end.is_complete = true;
     Ok(())
 }

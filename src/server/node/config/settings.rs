@@ -9,7 +9,7 @@ use zkd_core::database::auth::sasl::{ClientLoginConfig, NonceGenerator, SaslLogi
 use zkd_core::database::auth::{AuthConfig, Confinement, EnsembleNames, Identity};
 use zkd_core::database::pipeline::DatabaseLimits;
 use zkd_core::database::storage::recovery::RecoveryOptions;
-use zkd_core::database::tree::{TreeOptions, TtlEncoding};
+use zkd_core::database::tree::TreeOptions;
 use zkd_core::replication::peer::EnsembleConfig;
 use zkd_core::replication::zab::{ElectionConfig, ElectionLink, EnsembleError, Membership};
 use zkd_core::time::Millis;
@@ -149,12 +149,7 @@ impl ServerSettings {
     /// The options for a tree that hashes names with this seed.
     #[must_use]
     pub fn tree_options(&self, hash_seed: u64) -> TreeOptions {
-        let ttl_encoding = match (self.config.extended_types, self.config.emulate_353) {
-            (false, _) => TtlEncoding::None,
-            (true, false) => TtlEncoding::TopByte,
-            (true, true) => TtlEncoding::TopBit,
-        };
-        TreeOptions { hash_seed, ttl_encoding, digest: self.config.digest }
+        self.config.tree_options(hash_seed)
     }
 
     /// The address of `clientPort` at the start. A reconfiguration can move the port later.
@@ -213,7 +208,7 @@ fn ensemble(
         },
         quorum: QuorumPortConfig {
             connect: Duration::from_millis(ticks_ms(quorum.connect_limit.unwrap_or(quorum.init_limit))),
-            field_bytes_max: config.record_bytes_max(),
+            txn_bytes_max: config.record_bytes_max(),
             queued_bytes_max: budget.learner_queues,
             tree: TreeOptions::default(),
             keep_alive: quorum.keep_alive,

@@ -21,14 +21,11 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
             LogFault::Io(_) => {
                 "check that the server has permission to read the file and that the disk is healthy".to_owned()
             }
-            LogFault::Length { .. } => format!(
-                "if jute.maxbuffer was lowered, raise it again; otherwise the log is damaged: {}",
-                advisor.for_damaged_log(file, *offset)
-            ),
             LogFault::Gap { .. } => {
                 format!("a log file or a snapshot was lost: {}", advisor.for_damaged_log(file, *offset))
             }
             LogFault::Header { .. }
+            | LogFault::Length { .. }
             | LogFault::Checksum { .. }
             | LogFault::Altered
             | LogFault::Incomplete

@@ -254,6 +254,7 @@ fn queue_write(
         body: Bytes::copy_from_slice(body),
         identities,
         received_at,
+        is_repeated: false,
     }
 }
 

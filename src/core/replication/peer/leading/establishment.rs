@@ -17,6 +17,9 @@ use crate::replication::zab::{EpochHistory, EpochStart, LearnerInfo, Packet, Pee
 use crate::time::{Instant, Now};
 use crate::wire::ids::{Epoch, LinkId, Sid, Zxid};
 
+/// A learner may connect anew to ask for another proof of the history, and then for a snapshot.
+const INNOCENT_HANG_UPS: u32 = 2;
+
 /// Until a quorum has reported its accepted epochs.
 #[derive(Debug)]
 pub(super) struct Discovery {
@@ -232,6 +235,27 @@ impl Leader {
             peer.disk_work(Output::WriteEpoch(EpochFile::Current, number));
             self.synchronise_waiting(peer);
         }
+    }
+
+    /// Counts it if a learner that has its own limit on txns has hung up before the epoch was established.
+    pub(super) fn note_hang_up(&self, peer: &mut PeerState, learner: &LearnerHandler) {
+        if let Some(sid) = learner.sid.filter(|_| self.is_synchronising() && !learner.features.carries_any_txn()) {
+            *peer.members.hang_ups.entry(sid).or_default() += 1;
+        }
+    }
+
+    const fn is_synchronising(&self) -> bool {
+        matches!(
+            self.phase,
+            LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Synchronising { .. }, .. })
+        )
+    }
+
+    /// E11: whether the synchronisation keeps failing, perhaps at a txn that was never committed and that a learner with a lower
+    /// `jute.maxbuffer` cannot read. This server has the newest history, so it would be elected and fail again and again.
+    pub(in crate::replication::peer) fn may_have_unreadable_txn(&self, peer: &PeerState) -> bool {
+        let keeps_failing = peer.members.hang_ups.values().any(|count| *count > INNOCENT_HANG_UPS);
+        self.is_synchronising() && keeps_failing && peer.log.last > peer.provenance.known_committed
     }
 
     /// This leader's history and epoch are on a server's disk.

@@ -1,6 +1,7 @@
 //! What a server makes of configuration files that differ from its database (docs/operator-guide/membership.md). The files decide who is
 //! contacted. From the database come only the quorums that have the acknowledged writes.
 
+use std::borrow::Cow;
 use std::path::Path;
 
 use super::PeerState;
@@ -44,7 +45,9 @@ impl PeerState {
         let keeps_proposal = self.membership().proposed().is_some_and(|proposed| {
             // A proposal that is not in the log was never acknowledged. One that begins an epoch is in no log.
             let is_in_history = proposed.zxid().counter() == 0 || proposed.zxid() <= last;
-            version.is_some() && is_in_history || self.depends_on_saved_proposal()
+            // Only members in the database can show that the files were edited since.
+            let is_edited = version.is_none() && !stored.is_empty();
+            !is_edited && is_in_history || self.depends_on_saved_proposal()
         });
         if !keeps_proposal {
             self.rewrite_members(None);
@@ -146,16 +149,24 @@ impl PeerState {
     /// If the files can mean two things, explains both, with a command for each.
     pub(crate) fn why_members_are_in_doubt(&self) -> Option<String> {
         let membership = self.members.membership.as_ref()?;
-        let file = self.config.settings.file.as_deref().unwrap_or_else(|| Path::new("zoo.cfg")).to_string_lossy();
         if !membership.can_reach_earlier_quorums() {
-            return explain_missing_voters(&file, membership);
+            return explain_missing_voters(&self.config_file(), membership);
         }
+        self.why_told_members_are_unheeded()
+    }
+
+    fn config_file(&self) -> Cow<'_, str> {
+        self.config.settings.file.as_deref().unwrap_or_else(|| Path::new("zoo.cfg")).to_string_lossy()
+    }
+
+    /// If a stranger has told newer members, says how to take them.
+    pub(crate) fn why_told_members_are_unheeded(&self) -> Option<String> {
         let told = self.members.unheeded.as_ref()?;
         Some(format!(
             "a server that is not in the server.N entries has reported a different membership, which this server \
              does not adopt. If the entries are right, start their servers, and remove this host from the other \
              ensemble. If they are outdated, {} and restart",
-            edit_advice(&file, told)
+            edit_advice(&self.config_file(), told)
         ))
     }
 }
@@ -170,9 +181,9 @@ fn explain_missing_voters(file: &str, membership: &Membership) -> Option<String>
         format!("If they are outdated, {} and restart", edit_advice(file, in_data))
     };
     Some(format!(
-        "the server.N entries leave out a majority of the voters recorded in this server's data. Those voters may \
-         have newer writes, so this server elects no leader without them. To replace running voters, keep a majority \
-         of them in each step. If the entries are right, as for a copy, stop the servers and run `{}` on the one \
+        "the server.N entries give no vote to a quorum of the voters recorded in this server's data. Those voters may \
+         have newer writes, so this server elects no leader without them. To replace running voters, keep at least half \
+         of them as voters in each step. If the entries are right, as for a copy, stop the servers and run `{}` on the one \
          with the newest data. {other_meaning}",
         recover_command(file, membership.committed())
     ))

@@ -8,6 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tracing::warn;
+
 use super::PeerState;
 use crate::database::pipeline::{ClientConnection, ConnectionPhase, Origin, WriteRequest};
 use crate::database::session::Heartbeat;
@@ -255,6 +257,17 @@ impl PeerState {
                 Origin::NoClientRecorded | Origin::Connect { .. } => {}
             }
         }
+        // One of the writes that fail twice may be the cause, and then those behind it are innocent.
+        let repeated = writes.iter().filter(|write| write.is_repeated && write.op != OpCode::SYNC);
+        if let Some(largest) = repeated.max_by_key(|write| write.body.len()) {
+            warn!(
+                session = %largest.session,
+                bytes = largest.body.len(),
+                "closing a client's connection: its write has twice failed to get through to a leader"
+            );
+            self.outbox.abort_client(&largest.connection);
+        }
+        writes.iter_mut().for_each(|write| write.is_repeated = true);
         writes.append(&mut clients.held.unsent);
         if let Upstream::WithoutLeases { .. } = clients.held.upstream {
             // Such a leader logs no claims, so the history cannot show that these writes are still wanted.

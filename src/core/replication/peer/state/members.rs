@@ -31,10 +31,8 @@ pub(crate) struct Members {
     pub(crate) oracle_answer: Option<OracleAnswer>,
     /// Why this server has not voted since its start, if its files and its database do not fit together.
     pub(crate) mismatch: Option<&'static str>,
-    /// For each other server, the voters of the static configuration in its last notification.
-    voters_of: BTreeMap<Sid, BTreeSet<Sid>>,
-    /// With `reconfigEnabled`: for each other server, the version of the members in its last notification.
-    versions: BTreeMap<Sid, i64>,
+    /// For each other server, the active members in its last notification.
+    active_at: BTreeMap<Sid, Ensemble>,
     /// The servers whose election connections have an address in their entries.
     at_configured_address: BTreeSet<Sid>,
     /// Newer members that this server has not taken, because its edited files do not name the server that told them.
@@ -45,6 +43,8 @@ pub(crate) struct Members {
     pub(super) data_limits: BTreeMap<Sid, u64>,
     /// For each server that has learned from this one, the release that it ran then.
     pub(crate) releases: BTreeMap<Sid, PeerFeatures>,
+    /// How often each server has hung up while this one synchronised it, since this one last had an established epoch (E11).
+    pub(crate) hang_ups: BTreeMap<Sid, u32>,
     /// The largest tree with which this server has begun to serve, bytes.
     pub(super) given_tree_bytes: u64,
 }
@@ -76,16 +76,6 @@ impl Members {
             self.at_configured_address.remove(&server);
         }
     }
-
-    /// Whether `candidate` is not a voter in the static configuration of `server`, as far as this server has heard.
-    pub(crate) fn is_removed_at(&self, server: Sid, candidate: Sid) -> bool {
-        self.voters_of.get(&server).is_some_and(|voters| !voters.contains(&candidate))
-    }
-
-    /// Whether the static configuration of `server` has other voters than `members`, as far as this server has heard.
-    pub(crate) fn has_other_voters(&self, server: Sid, members: &Ensemble) -> bool {
-        self.voters_of.get(&server).is_some_and(|voters| *voters != members.voters().collect())
-    }
 }
 
 impl PeerState {
@@ -100,6 +90,27 @@ impl PeerState {
     /// The active members.
     pub(crate) fn members(&self) -> &Ensemble {
         self.membership().committed()
+    }
+
+    /// Without `reconfigEnabled`: the configuration of another server, as far as this server has heard.
+    fn static_members_at(&self, server: Sid) -> Option<&Ensemble> {
+        self.members.active_at.get(&server).filter(|_| !self.reconfigures())
+    }
+
+    /// Whether `candidate` is not a voter in the static configuration of `server`.
+    pub(crate) fn is_removed_at(&self, server: Sid, candidate: Sid) -> bool {
+        self.static_members_at(server).is_some_and(|members| !members.is_voter(candidate))
+    }
+
+    /// Whether the static configuration of `server` has other voters than `members`.
+    pub(crate) fn has_other_voters(&self, server: Sid, members: &Ensemble) -> bool {
+        self.static_members_at(server).is_some_and(|theirs| !theirs.voters().eq(members.voters()))
+    }
+
+    /// Whether only a version sets the configuration of `server` apart from this server's static one, as while `reconfigEnabled`
+    /// is being turned on.
+    pub(crate) fn has_same_static_quorums(&self, server: Sid) -> bool {
+        self.static_members_at(server).is_some_and(|theirs| theirs.same_quorums(self.members()))
     }
 
     /// The quorums for everything but txns.
@@ -181,11 +192,10 @@ impl PeerState {
         let is_empty = self.log.last <= Zxid::ZERO && self.membership().earlier().is_empty();
         // Other members with the version of its files mean that an operator has edited those.
         let is_newer = members.version() > self.membership().newest_version();
-        if is_empty && is_newer && self.reconfigures() {
-            return true;
-        }
+        let takes_any = is_empty && is_newer && self.reconfigures();
+        // A certificate must be for a host in the entries even then: the same CA may have signed those of another ensemble.
         proof.may_announce_members(from, self.me(), self.membership())
-            && (self.is_named(from, members) || self.believes_callers())
+            && (takes_any || self.is_named(from, members) || self.believes_callers())
     }
 
     /// Whether this server takes members from one that it does not list. As with Apache, it may have been away while all others
@@ -217,11 +227,12 @@ impl PeerState {
         if proof.standing(from, self.membership()) == Standing::OtherHost {
             return;
         }
+        if self.members.active_at.get(&from) != Some(members) {
+            self.members.active_at.insert(from, members.clone());
+        }
         if !self.reconfigures() {
-            self.members.voters_of.insert(from, members.voters().collect());
             return;
         }
-        self.members.versions.insert(from, members.version());
         if !proof.may_announce_members(from, self.me(), self.membership()) {
             return;
         }
@@ -234,10 +245,16 @@ impl PeerState {
 
     /// A leader admits no learner whose members are newer than its own, and does not say why. Says it, if that is the case.
     pub(crate) fn why_leader_is_too_old(&self, leader: Sid) -> Option<String> {
-        let of_leader = *self.members.versions.get(&leader)?;
+        let of_leader = self.members.active_at.get(&leader)?.version();
         let own = self.members().version();
-        if of_leader == 0 || of_leader >= own {
+        if !self.reconfigures() || of_leader >= own {
             return None;
+        }
+        if of_leader == 0 {
+            return Some(format!(
+                "the leader has not admitted this server, whose configuration has the version {own:x} while the leader's has \
+                 none; if the leader lacks reconfigEnabled=true, set that there"
+            ));
         }
         Some(format!(
             "the leader's configuration {of_leader:x} is older than this server's {own:x}; if the other members were emptied or \
@@ -294,6 +311,7 @@ impl PeerState {
     /// another server that leads.
     pub(crate) fn end_change_of_members(&mut self, of_leader: Option<&Ensemble>) {
         self.members.unheeded = None;
+        self.members.hang_ups.clear();
         self.change_members(|membership| membership.keep_addresses_of(of_leader));
         self.reconfigure(|membership| membership.require(&[]));
     }
@@ -417,7 +435,7 @@ impl PeerState {
             warn!(
                 in_database = one_line(in_database),
                 "the server.N entries differ from the members in the database; the entries apply unless one of their \
-                 servers reports a newer membership, and a majority of both is required until a leader is established"
+                 servers reports a newer membership, and enough voters of both are required until a leader is established"
             );
         }
     }
@@ -434,7 +452,7 @@ impl PeerState {
             warn!(
                 counted_last = one_line(members),
                 configured = one_line(self.members()),
-                "the configured voters differ from the last leader's; a majority of both is required until a leader is \
+                "the configured voters differ from the last leader's; enough voters of both are required until a leader is \
                  established. If that needs removed servers that will never return, stop all members and delete the file {} \
                  from the version-2 directory of each dataDir",
                 EnsembleRecord::FILE

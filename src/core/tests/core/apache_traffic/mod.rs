@@ -18,9 +18,6 @@ use zkd_core::replication::zab::{
 use zkd_core::wire::proto::{OpCode, Request};
 use zkd_core::wire::txn::{LogEntry, Txn};
 
-/// `jute.maxbuffer` and its extra size, by default.
-const FIELD_BYTES_MAX: usize = 2_097_150;
-
 fn connections(port: Port) -> Vec<(String, Connection)> {
     let named = |recording: Recording| {
         let Recording { name, connections } = recording;
@@ -155,7 +152,7 @@ fn every_packet_of_a_learner_encodes_back_to_its_bytes() {
     for (at, Connection { out: stream, .. }) in connections(Port::Quorum) {
         let start = sasl(&stream, 0, &mut tally);
         for cut in CUTS {
-            let (mut reader, mut packets) = (FromLearnerDecoder::new(FIELD_BYTES_MAX), Vec::new());
+            let (mut reader, mut packets) = (FromLearnerDecoder::default(), Vec::new());
             let left = stream.feed(start, cut, |buffer| reader.take(buffer, &mut packets).expect("packets"));
             let mut again = Vec::new();
             for packet in &packets {
@@ -205,7 +202,7 @@ fn check_learner_packet(packet: &Packet, at: &str, tally: &mut Tally) {
 
 /// Decodes everything that a leader sent.
 fn arrivals(stream: &Stream, start: usize, cut: Cut, at: &str) -> Vec<LeaderMessage> {
-    let mut reader = FromLeaderDecoder::new(FIELD_BYTES_MAX, TreeOptions::default());
+    let mut reader = FromLeaderDecoder::new(TreeOptions::default());
     let mut arrivals = Vec::new();
     let left = stream.feed(start, cut, |buffer| reader.take(buffer, &mut arrivals).expect("packets"));
     assert!(left.is_empty(), "{at} {cut:?}");

@@ -147,7 +147,10 @@ impl FastElection {
         }
         self.of_round.insert(from, (PeerState::Looking, vote));
         if state.members.is_quorum(|sid| self.of_round.get(&sid).is_some_and(|(_, vote)| *vote == self.proposal)) {
-            (self.is_finalizing, self.deadline) = (true, state.now.instant + self.config.finalize_wait);
+            // A JVM does not wake up on time. With exact times, a follower could call too early in every election.
+            let mut random = fastrand::Rng::with_seed(state.config.seed ^ self.proposal.round.cast_unsigned());
+            let wait = self.config.finalize_wait + Millis(random.u64(..=self.config.finalize_wait.0 / 2));
+            (self.is_finalizing, self.deadline) = (true, state.now.instant + wait);
         }
     }
 

@@ -113,15 +113,17 @@ impl Durability {
         self.replaced[node] = None;
     }
 
-    /// Checks that a quorum of the voters has flushed a committed txn, in each configuration that counts.
-    pub(super) fn committed(&self, lineage: &Lineage, name: &str, zxid: Zxid, members: &[Ensemble]) {
+    /// Checks that a quorum of the voters has flushed a committed txn, in each configuration that counts. Once files were set back, a
+    /// leader's may keep only half of those voters.
+    pub(super) fn committed(&self, lineage: &Lineage, name: &str, zxid: Zxid, members: &[Ensemble], may_be_half: bool) {
         if self.may_be_alone.is_some_and(|node| lineage.holds(self.durable[node], zxid)) {
             return;
         }
         for members in members {
+            let has_it = |sid| [&self.durable, &self.lost].iter().any(|of| lineage.holds(of[node(sid)], zxid));
+            let is_in_every_quorum = !members.is_quorum(|sid| !has_it(sid));
             assert!(
-                members
-                    .is_quorum(|sid| [&self.durable, &self.lost].iter().any(|of| lineage.holds(of[node(sid)], zxid))),
+                members.is_quorum(has_it) || may_be_half && is_in_every_quorum,
                 "[durability] {name} commits {zxid}, which no quorum of {} has flushed: {:?}",
                 members.text().replace('\n', " "),
                 self.durable

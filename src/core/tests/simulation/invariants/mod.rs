@@ -295,7 +295,7 @@ impl Invariants {
                 }
                 self.lineage.begin(role_status.epoch, last);
                 let members = self.members.of(&self.lineage, self.agreement.committed, last);
-                self.durability.committed(&self.lineage, &name(node), last, &members);
+                self.durability.committed(&self.lineage, &name(node), last, &members, self.members.are_files_outdated);
             }
         }
         self.role_status[node] = role_status.clone();
@@ -308,7 +308,7 @@ impl Invariants {
         self.txns += new.len();
         for zxid in new {
             let members = self.members.committed(&self.lineage, zxid);
-            self.durability.committed(&self.lineage, &name(node), zxid, &members);
+            self.durability.committed(&self.lineage, &name(node), zxid, &members, self.members.are_files_outdated);
             let body = self.lineage.body(zxid);
             let entry = LogEntry::decode(&body).expect("a txn that was logged");
             self.model.apply(&entry);
@@ -320,6 +320,9 @@ impl Invariants {
     /// A server stores the members in force. Their txn is committed, even if the server crashes before any other
     /// server learns of it.
     pub(crate) fn members_stored(&mut self, node: usize, members: &Ensemble) {
+        if self.members.stored_on.get(&node).is_none_or(|known| known.version() < members.version()) {
+            self.members.stored_on.insert(node, members.clone());
+        }
         if members.zxid().counter() > 0 {
             self.commits(node, members.zxid());
             return;
@@ -335,6 +338,11 @@ impl Invariants {
                 self.members.in_force = members.clone();
             }
         }
+    }
+
+    /// The configurations that a server's data come from, according to the history of the run.
+    pub(crate) fn members_in_data(&self, node: usize) -> Vec<Ensemble> {
+        self.members.in_data(&self.lineage, node, self.durability.logged[node])
     }
 
     /// Checks a server's state after each of its steps.

@@ -6,8 +6,9 @@ use zkd_core::wire::proto::{ConnectRequest, ErrorCode, ReplyHeader, RequestHeade
 use super::entries::Entries;
 use super::host::HostId;
 use super::promises::WriteNumber;
+use super::settings::LARGE_BYTES;
 use super::{Event, Site};
-use crate::requests::Request;
+use crate::requests::{Request, WITH_TTL};
 use crate::schedule::ms;
 use crate::support::environment::Environment;
 
@@ -48,8 +49,21 @@ impl Site {
     }
 
     pub(super) fn write_at(&mut self, host: HostId) {
+        self.create_at(host, String::new(), 0);
+    }
+
+    pub(super) fn write_large_at(&mut self, host: HostId) {
+        self.large_writes.made += 1;
+        self.create_at(host, "x".repeat(LARGE_BYTES), 0);
+    }
+
+    pub(super) fn write_with_ttl_at(&mut self, host: HostId) {
+        self.create_at(host, String::new(), WITH_TTL);
+    }
+
+    fn create_at(&mut self, host: HostId, data: String, flags: i32) {
         let number = self.ledger.next_write();
-        let request = Request::Create { path: format!("/{number}"), data: String::new(), flags: 0 };
+        let request = Request::Create { path: format!("/{number}"), data, flags };
         self.visit(host, request, Some(number));
     }
 

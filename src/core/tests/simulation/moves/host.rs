@@ -10,7 +10,6 @@ use zkd_core::database::auth::AuthConfig;
 use zkd_core::database::storage::flushed_zxid::create_flushed;
 use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::database::storage::repair::RepairHistory;
-use zkd_core::database::tree::TreeOptions;
 use zkd_core::replication::peer::{
     EnsembleConfig, Input, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, RepairState, RoleStatus, can_be_repaired,
 };
@@ -172,10 +171,11 @@ impl Site {
             recovery: RecoveryOptions {
                 autocreate: config.creates_database(),
                 is_ensemble_member: is_member,
+                body_bytes_max: config.record_bytes_max(),
                 ..RecoveryOptions::default()
             },
             is_member,
-            tree: TreeOptions { hash_seed: seed, digest: true, ..TreeOptions::default() },
+            tree: config.tree_options(seed),
             history_txns: self.plan.history_txns,
             log_files: LogFiles::Exact,
         };

@@ -15,6 +15,7 @@ mod operator;
 mod plan;
 mod promises;
 mod remedies;
+mod settings;
 mod tools;
 
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ use self::host::{Host, HostId};
 use self::network::{Connection, Dial};
 use self::plan::SitePlan;
 use self::promises::{Ledger, Writes};
+use self::settings::{LargeWrites, Settings};
 use super::schedule::{Schedule, Us, ms};
 use super::support::environment::{ConnId, Work};
 use super::support::executor::OutputExecutor;
@@ -73,6 +75,7 @@ struct Group {
     entries: Entries,
     /// `reconfigEnabled`.
     reconfigures: bool,
+    settings: Settings,
     /// The acknowledged writes that it must have, as long as the operator keeps to the manual.
     owed: Writes,
 }
@@ -100,6 +103,7 @@ pub(crate) struct Site {
     cut_off: BTreeSet<HostId>,
     last_address: Address,
     ledger: Ledger,
+    large_writes: LargeWrites,
     /// There are no faults.
     is_calm: bool,
     /// Whether the present move keeps to the manual.
@@ -127,6 +131,7 @@ impl Site {
             cut_off: BTreeSet::new(),
             last_address: Address(0),
             ledger: Ledger::default(),
+            large_writes: LargeWrites::default(),
             is_calm: true,
             is_careful: true,
             is_in_order: true,

@@ -335,6 +335,9 @@ impl Site {
             }
             Use::Quorum(link) if end == LEADER_END => {
                 if let Some(packets) = self.quorum_port(host).packets(link, bytes) {
+                    if self.breaks_at_large_write(&packets) {
+                        return self.learner_lost(host, link);
+                    }
                     if packets
                         .iter()
                         .any(|packet| matches!(packet, Packet::Request(request) if request.op == OpCode::RECONFIG))

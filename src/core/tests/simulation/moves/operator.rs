@@ -10,6 +10,7 @@ use super::host::{HostId, Volume};
 use super::plan::Move;
 use super::promises::Writes;
 use super::remedies::Meaning;
+use super::settings::Settings;
 use super::tools::{Copied, Place};
 use super::{Group, Site};
 use crate::plan::pick;
@@ -63,7 +64,12 @@ impl Site {
     }
 
     fn new_group(&mut self, reconfigures: bool) -> usize {
-        self.groups.push(Group { entries: Entries::default(), reconfigures, owed: Writes::new() });
+        self.groups.push(Group {
+            entries: Entries::default(),
+            reconfigures,
+            settings: Settings::default(),
+            owed: Writes::new(),
+        });
         self.groups.len() - 1
     }
 
@@ -105,6 +111,8 @@ impl Site {
             Move::RollBack => self.roll_back(&members),
             Move::Empty => self.empty(group, &members),
             Move::StartRetiredHost => self.start_retired_host(group),
+            Move::SwapRoles => self.swap_roles(group, &members),
+            Move::RollSetting => self.roll_setting(group, &members),
             Move::Migrate => self.migrate(group, &members),
         }
         self.pass(ms(500));
@@ -143,13 +151,13 @@ impl Site {
         self.require_service(group, None);
     }
 
-    /// Decides on other members. A careful operator keeps a majority of the old voters, and gives the new ones none.
+    /// Decides on other members. A careful operator keeps half of the old voters, and gives the new ones no majority.
     fn draw_change(&mut self, group: usize, members: &[HostId]) -> MemberChange {
         let voters = self.groups[group].entries.voters().len();
         let mut change = MemberChange::default();
-        let removed_max = if self.is_careful { usize::from(voters >= 3) } else { voters.saturating_sub(1).min(2) };
+        let removed_max = if self.is_careful { voters / 2 } else { voters.saturating_sub(1).min(4) };
         let removed = self.random.usize(..=removed_max);
-        let added_min = usize::from(removed == 0 || self.is_careful && voters <= 3);
+        let added_min = usize::from(removed == 0);
         let added_max = if self.is_careful { (voters - removed - 1).clamp(1, 2) } else { 3 };
         let added = if members.len() < 7 { self.random.usize(added_min..=added_max) } else { 0 };
         change.removed = self.some(members);
@@ -205,6 +213,38 @@ impl Site {
         hosts.extend(change.added);
         hosts.iter().for_each(|host| self.install_files(*host, &place));
         self.start_each(&hosts);
+        self.require_service(group, None);
+    }
+
+    /// Observers become voters, and as many voters become observers. A careful operator does the first before the second.
+    fn swap_roles(&mut self, group: usize, members: &[HostId]) {
+        let mut voters = self.groups[group].entries.voters();
+        let mut observers: Vec<_> = members.iter().map(|host| self.hosts[*host].id).collect();
+        observers.retain(|id| !voters.contains(id));
+        self.random.shuffle(&mut voters);
+        voters.truncate(observers.len());
+        if observers.is_empty() {
+            return;
+        }
+        self.is_in_order &= !self.plan.has_apache;
+        self.give_role(group, &observers, ServerRole::Participant);
+        if self.is_careful {
+            self.restart_with_entries(group, members);
+        }
+        self.give_role(group, &voters, ServerRole::Observer);
+        self.restart_with_entries(group, members);
+    }
+
+    fn give_role(&mut self, group: usize, ids: &[Sid], role: ServerRole) {
+        for id in ids {
+            self.groups[group].entries.0.entry(*id).and_modify(|entry| entry.role = role);
+        }
+    }
+
+    fn restart_with_entries(&mut self, group: usize, members: &[HostId]) {
+        let place = self.draw_place(group);
+        let hosts = self.all_or_some(members);
+        self.maintain(&hosts, |site, host| site.install_files(host, &place));
         self.require_service(group, None);
     }
 
@@ -384,7 +424,8 @@ impl Site {
 
     /// Configuration management puts back the zoo.cfg of the installation, or a backup brings back all files.
     fn put_files_back(&mut self, group: usize, members: &[HostId]) {
-        if self.is_careful && !self.groups[group].reconfigures {
+        let others_can_correct = self.groups[group].reconfigures && self.groups[group].entries.voters().len() >= 3;
+        if self.is_careful && !others_can_correct {
             return;
         }
         let hosts = if self.is_careful { vec![self.any(members)] } else { self.all_or_some(members) };
@@ -424,8 +465,7 @@ impl Site {
         let is_foreign = |address| {
             self.hosts.iter().any(|other| other.address == address && other.group != Some(group) && other.should_run)
         };
-        wanted.voters().len() >= 3
-            && is_current(&host.id)
+        is_current(&host.id)
             && wanted.voters().iter().any(|sid| *sid != host.id && is_current(sid))
             && !old.0.values().any(|entry| is_foreign(entry.address))
     }

@@ -18,11 +18,13 @@ pub(super) enum Move {
     RollBack,
     Empty,
     StartRetiredHost,
+    SwapRoles,
+    RollSetting,
     Migrate,
 }
 
-/// All but [`Move::Migrate`], which needs Apache.
-const MOVES: [Move; 11] = [
+/// All but [`Move::Migrate`], which needs Apache. There are many settings to roll.
+const MOVES: [Move; 14] = [
     Move::Restart,
     Move::Rename,
     Move::EditMembers,
@@ -34,6 +36,9 @@ const MOVES: [Move; 11] = [
     Move::RollBack,
     Move::Empty,
     Move::StartRetiredHost,
+    Move::SwapRoles,
+    Move::RollSetting,
+    Move::RollSetting,
 ];
 
 /// The moves that let histories diverge, and bring them together again.
@@ -67,6 +72,8 @@ pub(super) struct SitePlan {
     pub(super) history_txns: usize,
     /// Writing an epoch file takes as long as a flush, and packets overtake it.
     pub(super) has_slow_files: bool,
+    /// No large write gets from a learner to its leader.
+    pub(super) drops_large_writes: bool,
 }
 
 impl SitePlan {
@@ -79,7 +86,7 @@ impl SitePlan {
         kinds.extend(has_apache.then_some(Move::Migrate));
         let addressing = random.u32(..6);
         Self {
-            voters: *pick(random, &[3, 3, 3, 5]),
+            voters: *pick(random, &[3, 3, 3, 3, 4, 5, 6]),
             observers: *pick(random, &[0, 0, 0, 1, 3]),
             second_first_id: *pick(random, &[1, 1, 1, 1, 2, 11]),
             reconfigures: [reconfigures, reconfigures != second_differs],
@@ -95,6 +102,7 @@ impl SitePlan {
             snapshot_txns: *pick(random, &[8, 30, 10_000]),
             history_txns: *pick(random, &[5, 500, 500]),
             has_slow_files: random.bool(),
+            drops_large_writes: random.u32(..4) == 0,
         }
     }
 }

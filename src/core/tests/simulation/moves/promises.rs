@@ -63,6 +63,15 @@ struct Lineage {
     acknowledged: Writes,
     /// The incarnation of the data with which each ID has last joined an epoch.
     seats: BTreeMap<Sid, u32>,
+    /// The halves of its voters that the operator has made go on without the other half.
+    halves: Vec<Half>,
+}
+
+/// Exactly half of some voters.
+#[derive(Clone)]
+struct Half {
+    kept: BTreeSet<Sid>,
+    removed: BTreeSet<Sid>,
 }
 
 #[derive(Default)]
@@ -172,14 +181,14 @@ impl Site {
         let members = self.hosts[sender].process.as_ref().and_then(|process| process.membership.as_ref());
         let claimed = members.and_then(|known| known.committed().server(self.hosts[sender].id)).and_then(Address::of);
         let version = members.map_or(0, |known| known.committed().version());
-        // With certificates it does not, and only a server without data believes strangers.
+        // With certificates it does not, and no server believes strangers.
         let verifies = self.verifies_hosts(host);
         let claimed = claimed.filter(|_| !verifies);
         let is_named = [Some(address), claimed].into_iter().flatten().any(|one| self.hosts[host].knowledge.names(one));
         let is_empty = self.process(host).storage.database.read().last_zxid() <= Zxid::ZERO;
         let watch = &self.process(host).watch;
         // Without data, a server cannot tell whether its files were edited. Only newer members show that they are outdated.
-        let believes_stranger = if is_empty { version > watch.version_of_files } else { !verifies };
+        let believes_stranger = !verifies && (!is_empty || version > watch.version_of_files);
         if is_named || watch.believes_callers && believes_stranger {
             self.hosts[host].knowledge.add(knowledge);
         }
@@ -298,9 +307,29 @@ impl Site {
         // Apache requires no quorum of the earlier voters.
         let is_unguarded = self.plan.has_apache && !self.is_in_order;
         let Some(lineage) = lineage.filter(|_| !is_forgetful && !is_unguarded) else { return self.fork_lineage(host) };
+        if self.is_second_half(host, lineage) {
+            return self.fork_lineage(host);
+        }
         let lost = &self.ledger.lineages[lineage].acknowledged - &self.writes_at(host);
         let is_excused = lost.is_empty() || self.is_overtaken(host, &lost);
         assert!(is_excused, "[lost write] {} leads without the writes {lost:?}", self.name(host));
+    }
+
+    /// Whether the operator has given both halves of some voters entries without the other, and the other half has led already.
+    /// They are two ensembles then, and neither owes the later writes of the other (assumption A8).
+    fn is_second_half(&mut self, leader: HostId, lineage: LineageId) -> bool {
+        let Some(members) = self.process(leader).membership.clone() else { return false };
+        let halves = &mut self.ledger.lineages[lineage].halves;
+        let mut is_second = false;
+        for earlier in members.earlier() {
+            let (kept, removed): (BTreeSet<_>, BTreeSet<_>) =
+                earlier.voters().partition(|sid| members.committed().is_voter(*sid));
+            if kept.len() == removed.len() {
+                is_second |= halves.iter().any(|first| first.kept == removed && first.removed == kept);
+                halves.push(Half { kept, removed });
+            }
+        }
+        is_second
     }
 
     /// Whether a learner has got these writes from a later leader after it had accepted this one's epoch. Its acknowledgement of the
