@@ -349,7 +349,10 @@ impl Site {
         self.hosts[host].volume.descent.lacks_marks |= involves_apache;
         let broken = self.discarded_writes(host).or_else(|| self.other_history(host, leader?, status));
         if let Some(broken) = broken.filter(|_| !self.ledger.has_apache_mixed_histories) {
-            assert!(involves_apache && !self.is_in_order, "{broken}");
+            // Apache passes on no marks, so such a history can end at the same zxid as another one, and look the same.
+            let lacks_marks =
+                [Some(host), leader].into_iter().flatten().any(|one| self.hosts[one].volume.descent.lacks_marks);
+            assert!(self.plan.has_apache && lacks_marks && !self.is_in_order, "{broken}");
             self.ledger.has_apache_mixed_histories = true;
         }
         if !self.hosts[host].runs_apache {
