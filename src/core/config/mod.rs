@@ -100,9 +100,8 @@ pub use written::{CheckedValue, SettingOrigin, WrittenSettings};
 
 use self::dynamic_file::DYNAMIC_FILE;
 use self::spellings::SpellingConflict;
-use crate::database::storage::snapshot::RECORD_BYTES_MAX;
-use crate::database::tree::{TreeOptions, TtlEncoding};
 use crate::wire::ids::Sid;
+use crate::wire::jute::RECORD_BYTES_MAX;
 
 /// How a snapshot file is compressed, as given by the suffix of its name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -349,17 +348,6 @@ impl Config {
     #[must_use]
     pub fn log_dir(&self) -> &Path {
         self.data_log_dir.as_ref().unwrap_or(&self.data_dir)
-    }
-
-    /// The options for a tree that hashes names with this seed.
-    #[must_use]
-    pub const fn tree_options(&self, hash_seed: u64) -> TreeOptions {
-        let ttl_encoding = match (self.extended_types, self.emulate_353) {
-            (false, _) => TtlEncoding::None,
-            (true, false) => TtlEncoding::TopByte,
-            (true, true) => TtlEncoding::TopBit,
-        };
-        TreeOptions { hash_seed, ttl_encoding, digest: self.digest }
     }
 
     /// The longest txn that this server makes, and that an Apache server with these settings reads, bytes.

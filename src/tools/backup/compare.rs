@@ -3,9 +3,9 @@
 use hyper::StatusCode;
 use jiff::Timestamp;
 use zkd_client::admin_api::http_client::AdminUrl;
-use zkd_core::database::storage::snapshot::RECORD_BYTES_MAX;
 use zkd_core::database::storage::txn_log::{LogReader, LogStep};
 use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::jute::RECORD_BYTES_MAX;
 use zkd_core::wire::txn::LogEntry;
 
 use super::servers::{AskError, Servers};

@@ -101,10 +101,11 @@ impl Heartbeat {
     /// Remembers a request in the place of one that `lease_end` has found confirmed, unless a recent one is still unconfirmed.
     fn remember(&self, at: Instant, confirmed_at: Instant, timeout: SessionTimeout) {
         let spacing = timeout.duration() / (UNCONFIRMED_MAX as u64 + 1);
+        let leased_at = self.leased_at.load(Relaxed);
         let mut free = None;
         for place in &self.unconfirmed_at {
             let request_at = place.load(Relaxed);
-            if request_at < confirmed_at {
+            if request_at < confirmed_at || request_at <= leased_at {
                 free = Some(place);
             } else if at < request_at + spacing {
                 return;

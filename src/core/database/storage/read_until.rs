@@ -7,10 +7,10 @@ use std::ops::ControlFlow;
 use super::disk::Disk;
 use super::log_files::{LogWalk, files_to_replay};
 use super::recovery::{LAST, RecoveryError, RecoveryNote, RecoveryTarget, ReplayRange, load_snapshot, replay};
-use super::snapshot::RECORD_BYTES_MAX;
 use super::snapshot_files::SnapshotFile;
 use super::txn_log::{LogError, LogFault};
 use crate::wire::ids::Zxid;
+use crate::wire::jute::RECORD_BYTES_MAX;
 use crate::wire::txn::LogEntry;
 
 /// What [`read_until`] has read.

@@ -12,6 +12,7 @@ use super::read_buffer::ReadBuffer;
 use super::snapshot_body::{BodyProgress, SnapshotBodyFault, SnapshotBodyReader, SnapshotSink};
 use crate::config::Compression;
 use crate::wire::ids::Zxid;
+use crate::wire::jute::RECORD_BYTES_MAX;
 use crate::wire::jute::{JuteError, JuteWrite, Parsed, fail, int, long, text};
 use crate::wire::txn::TxnDigest;
 
@@ -103,10 +104,6 @@ pub enum SnapshotFault {
         error: JuteError,
     },
 }
-
-/// The longest record that is read, in bytes: in a snapshot, in the log, and from another member. In Apache the limit is the
-/// reader's jute.maxbuffer, so a member may be unable to carry what another has accepted.
-pub const RECORD_BYTES_MAX: usize = 1 << 30;
 
 /// Reads a whole snapshot and checks its checksums.
 ///

@@ -49,6 +49,7 @@ pub use subtree_sizes::SubtreeSizes;
 pub(crate) use znode_table::ZnodeId;
 use znode_table::{ROOT, Znode, ZnodeTable};
 
+use crate::config::Config;
 use crate::wire::ids::SessionId;
 use crate::wire::path::{CONFIG, QUOTA_ROOT};
 use crate::wire::proto::READ_ACL;
@@ -68,6 +69,19 @@ pub struct TreeOptions {
     pub ttl_encoding: TtlEncoding,
     /// `zookeeper.digest.enabled`: keep the tree digest (ST-16).
     pub digest: bool,
+}
+
+impl TreeOptions {
+    /// The options for a server with these settings, whose tree hashes names with this seed.
+    #[must_use]
+    pub const fn of_config(config: &Config, hash_seed: u64) -> Self {
+        let ttl_encoding = match (config.extended_types, config.emulate_353) {
+            (false, _) => TtlEncoding::None,
+            (true, false) => TtlEncoding::TopByte,
+            (true, true) => TtlEncoding::TopBit,
+        };
+        Self { hash_seed, ttl_encoding, digest: config.digest }
+    }
 }
 
 impl Default for TreeOptions {

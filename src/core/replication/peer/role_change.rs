@@ -22,7 +22,7 @@ const READ_ONLY_AFTER: Millis = Millis(2000);
 impl QuorumPeer {
     /// Ends the role.
     pub(super) fn wind_up(&mut self, now: Now, leave: Leave) {
-        let Leave { reason, next } = leave;
+        let Leave { reason, next } = self.stand_aside().unwrap_or(leave);
         match (&self.election, &self.role) {
             (Some(_), Role::Leading(_)) => Event::SteppedDown { reason: &reason }.report(),
             (Some(_), _) => Event::StoppedFollowing { reason: &reason }.report(),
@@ -38,10 +38,6 @@ impl QuorumPeer {
                 AfterRole::Pause(pause) => not_before += pause,
                 AfterRole::Avoid { leader, duration } => election.avoid(leader, now.instant + duration),
                 AfterRole::HandOver(named) => hand_over = Some(named),
-            }
-            if matches!(&self.role, Role::Leading(leader) if leader.may_have_unreadable_txn(&self.state)) {
-                // Even a vote for nobody would delay an election among Apache servers. An earlier release begins a second later.
-                not_before += 2 * self.state.avoid_time();
             }
         }
         let mut local = None;
@@ -71,6 +67,20 @@ impl QuorumPeer {
         self.state.log.history.release_all();
         self.state.hold_clients(now, local, upstream);
         self.report_looking();
+    }
+
+    /// E11: lets the others elect a leader without a txn that one of them cannot read.
+    fn stand_aside(&mut self) -> Option<Leave> {
+        let Role::Leading(leader) = &self.role else { return None };
+        let voters = self.state.membership().voters();
+        let Sid(id) = voters.into_iter().find(|sid| leader.may_be_unreadable_for(&self.state, *sid))?;
+        self.state.members.hang_ups.clear();
+        let reason = format!(
+            "server {id} keeps hanging up while it is synchronised; if its log names a length or a field that is too large, \
+             raise its jute.maxbuffer"
+        );
+        // Even a vote for nobody would delay an election among Apache servers. An earlier release begins a second later.
+        Some(Leave::for_a_while(&reason, 2 * self.state.avoid_time()))
     }
 
     /// Looks for a leader once the whole log is synced: a vote covers everything in it (election.md 4). Txns that are not

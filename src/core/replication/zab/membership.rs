@@ -25,6 +25,8 @@ pub struct Membership {
     guest: Option<Sid>,
     /// `oraclePath` is set, so either of two earlier voters may have committed alone.
     has_oracle: bool,
+    /// One of the earlier voters has come without data, so it cannot stand for the txns that it has acknowledged.
+    has_empty_voter: bool,
 }
 
 impl Membership {
@@ -39,6 +41,7 @@ impl Membership {
             reported: BTreeMap::new(),
             guest: None,
             has_oracle: false,
+            has_empty_voter: false,
         }
     }
 
@@ -130,8 +133,27 @@ impl Membership {
         let is_kept = |sid: &Sid| self.committed.is_voter(*sid);
         let may_have_served_alone = self.has_oracle && earlier.voters().count() == 2;
         !may_have_served_alone
+            && !self.has_empty_voter
             && !earlier.is_quorum(|sid| !is_kept(&sid))
             && earlier.voters().filter(is_kept).all(is_in)
+    }
+
+    /// A server has no data. If it is an earlier voter, half of those no longer suffice. Returns true if that changes something.
+    pub fn note_empty(&mut self, sid: Sid) -> bool {
+        let is_news = !self.has_empty_voter && self.earlier.iter().any(|members| members.is_voter(sid));
+        self.has_empty_voter |= is_news;
+        is_news
+    }
+
+    /// An epoch is established, so its servers have data. Returns true if that changes something.
+    pub const fn forget_empty_voters(&mut self) -> bool {
+        std::mem::replace(&mut self.has_empty_voter, false)
+    }
+
+    /// Whether the earlier quorums are out of reach only because one of their voters is empty.
+    #[must_use]
+    pub fn fails_for_empty_voter(&self) -> bool {
+        self.has_empty_voter && Self { has_empty_voter: false, ..self.clone() }.can_reach_earlier_quorums()
     }
 
     fn has_address_of_candidate(&self, sid: Sid) -> bool {

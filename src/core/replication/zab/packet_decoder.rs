@@ -4,11 +4,11 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::packet::{Packet, PacketError, Recipient, SNAPSHOT_SIGNATURE, whole_packets};
 use crate::database::pipeline::{DatabaseBuilder, NewZnodeLoader, SameThreadLoader};
-use crate::database::storage::snapshot::RECORD_BYTES_MAX;
 use crate::database::storage::snapshot_body::{BodyProgress, SnapshotBodyFault, SnapshotBodyReader};
 use crate::database::storage::txn_log::BODY_BYTES_MAX_DEFAULT;
 use crate::database::tree::TreeOptions;
 use crate::wire::ids::Zxid;
+use crate::wire::jute::RECORD_BYTES_MAX;
 
 /// Small txns are copied into buffers of this size, one after the other. That saves two allocations for each.
 const ARENA_BYTES: usize = 64 * 1024;

@@ -10,5 +10,9 @@ pub(crate) use read::fail;
 pub use read::{JuteError, Parsed, boolean, buffer, byte, int, long, text, ustring, vector};
 pub use write::JuteWrite;
 
+/// The longest record that is read, in bytes: in a snapshot, in the log, and from another member. In Apache the limit is the
+/// reader's jute.maxbuffer, so a member may be unable to carry what another has accepted.
+pub const RECORD_BYTES_MAX: usize = 1 << 30;
+
 #[cfg(test)]
 mod tests;

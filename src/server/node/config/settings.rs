@@ -149,7 +149,7 @@ impl ServerSettings {
     /// The options for a tree that hashes names with this seed.
     #[must_use]
     pub fn tree_options(&self, hash_seed: u64) -> TreeOptions {
-        self.config.tree_options(hash_seed)
+        TreeOptions::of_config(&self.config, hash_seed)
     }
 
     /// The address of `clientPort` at the start. A reconfiguration can move the port later.

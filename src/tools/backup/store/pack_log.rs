@@ -5,9 +5,9 @@ use std::io::{self, Read, Write};
 use jiff::Timestamp;
 use zkd_core::config::Compression;
 use zkd_core::database::storage::log_files::{LogFile, follows};
-use zkd_core::database::storage::snapshot::RECORD_BYTES_MAX;
 use zkd_core::database::storage::txn_log::{LogError, LogFault, LogReader, LogStep, put_header, put_record};
 use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::jute::RECORD_BYTES_MAX;
 use zkd_core::wire::txn::{LogEntry, TxnHeader};
 
 use super::encryption::AgeRecipients;

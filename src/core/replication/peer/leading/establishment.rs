@@ -204,6 +204,9 @@ impl Leader {
         let is_covered = history.is_valid() && history <= *own;
         if is_covered && let Some(follower) = learner.follower() {
             compared.insert(follower);
+            if history == StateSummary::EMPTY {
+                peer.note_empty_follower(follower);
+            }
         }
         self.try_join(peer, now);
     }
@@ -251,10 +254,10 @@ impl Leader {
         )
     }
 
-    /// E11: whether the synchronisation keeps failing, perhaps at a txn that was never committed and that a learner with a lower
-    /// `jute.maxbuffer` cannot read. This server has the newest history, so it would be elected and fail again and again.
-    pub(in crate::replication::peer) fn may_have_unreadable_txn(&self, peer: &PeerState) -> bool {
-        let keeps_failing = peer.members.hang_ups.values().any(|count| *count > INNOCENT_HANG_UPS);
+    /// E11: whether a server keeps failing to synchronise, perhaps at a txn that was never committed and that is above its
+    /// `jute.maxbuffer`. This leader has the newest history, so it would be elected and fail again and again.
+    pub(in crate::replication::peer) fn may_be_unreadable_for(&self, peer: &PeerState, sid: Sid) -> bool {
+        let keeps_failing = peer.members.hang_ups.get(&sid).is_some_and(|count| *count > INNOCENT_HANG_UPS);
         self.is_synchronising() && keeps_failing && peer.log.last > peer.provenance.known_committed
     }
 

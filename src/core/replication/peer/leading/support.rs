@@ -77,8 +77,8 @@ impl Leader {
         let is_early = now.instant < self.elected_at + election.grace();
         let may_join = |sid| match self.learners.values().find(|learner| learner.sid == Some(sid)) {
             Some(learner) => !learner.is_observer() && !self.is_left_out(learner),
-            // One that has hung up at such a txn would come back, and do so again.
-            None if self.may_have_unreadable_txn(peer) => false,
+            // It would come back, and hang up again.
+            None if self.may_be_unreadable_for(peer, sid) => false,
             None => {
                 let is_supporter = election.support_of(sid) == Support::Present;
                 // Just after the election, a server's vote for this leader may still be on its way.

@@ -180,9 +180,13 @@ fn explain_missing_voters(file: &str, membership: &Membership) -> Option<String>
     } else {
         format!("If they are outdated, {} and restart", edit_advice(file, in_data))
     };
+    let cause = if membership.fails_for_empty_voter() {
+        "the server.N entries keep only half of the voters recorded in this server's data, and one of those is empty. The others"
+    } else {
+        "the server.N entries give no vote to a quorum of the voters recorded in this server's data. Those voters"
+    };
     Some(format!(
-        "the server.N entries give no vote to a quorum of the voters recorded in this server's data. Those voters may \
-         have newer writes, so this server elects no leader without them. To replace running voters, keep at least half \
+        "{cause} may have newer writes, so this server elects no leader without them. To replace running voters, keep at least half \
          of them as voters in each step. If the entries are right, as for a copy, stop the servers and run `{}` on the one \
          with the newest data. {other_meaning}",
         recover_command(file, membership.committed())

@@ -267,7 +267,9 @@ impl PeerState {
             );
             self.outbox.abort_client(&largest.connection);
         }
-        writes.iter_mut().for_each(|write| write.is_repeated = true);
+        for write in &mut writes {
+            write.is_repeated = true;
+        }
         writes.append(&mut clients.held.unsent);
         if let Upstream::WithoutLeases { .. } = clients.held.upstream {
             // Such a leader logs no claims, so the history cannot show that these writes are still wanted.

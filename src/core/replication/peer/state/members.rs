@@ -94,7 +94,7 @@ impl PeerState {
 
     /// Without `reconfigEnabled`: the configuration of another server, as far as this server has heard.
     fn static_members_at(&self, server: Sid) -> Option<&Ensemble> {
-        self.members.active_at.get(&server).filter(|_| !self.reconfigures())
+        if self.reconfigures() { None } else { self.members.active_at.get(&server) }
     }
 
     /// Whether `candidate` is not a voter in the static configuration of `server`.
@@ -312,8 +312,13 @@ impl PeerState {
     pub(crate) fn end_change_of_members(&mut self, of_leader: Option<&Ensemble>) {
         self.members.unheeded = None;
         self.members.hang_ups.clear();
-        self.change_members(|membership| membership.keep_addresses_of(of_leader));
+        self.change_members(|membership| membership.forget_empty_voters() | membership.keep_addresses_of(of_leader));
         self.reconfigure(|membership| membership.require(&[]));
+    }
+
+    /// A follower has reported the empty history.
+    pub(crate) fn note_empty_follower(&mut self, follower: Sid) {
+        self.change_members(|membership| membership.note_empty(follower));
     }
 
     /// Like [`Self::change_members`], but only with `reconfigEnabled`.

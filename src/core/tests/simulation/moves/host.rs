@@ -10,6 +10,7 @@ use zkd_core::database::auth::AuthConfig;
 use zkd_core::database::storage::flushed_zxid::create_flushed;
 use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::database::storage::repair::RepairHistory;
+use zkd_core::database::tree::TreeOptions;
 use zkd_core::replication::peer::{
     EnsembleConfig, Input, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, RepairState, RoleStatus, can_be_repaired,
 };
@@ -175,7 +176,7 @@ impl Site {
                 ..RecoveryOptions::default()
             },
             is_member,
-            tree: config.tree_options(seed),
+            tree: TreeOptions::of_config(&config, seed),
             history_txns: self.plan.history_txns,
             log_files: LogFiles::Exact,
         };
