@@ -153,7 +153,20 @@ impl Site {
         self.hosts[host].volume = volume;
     }
 
+    /// A saved proposal that the operator has left in place is one of a host's files, unless the data show an edit of the others.
+    fn note_saved_proposal(&mut self, id: HostId) {
+        let host = &mut self.hosts[id];
+        let Some(in_files) = host.files.members(host.id) else { return };
+        let Some(proposed) = in_files.proposed() else { return };
+        let entries = Entries::of(in_files.committed(), host.address);
+        let record = EnsembleRecord::load(&*host.volume.disk).ok().and_then(Result::ok).unwrap_or_default();
+        if record.configurations.last().is_none_or(|committed| entries.are_in(committed)) {
+            host.knowledge.add(self.ledger.knowledge_of(&Entries::of(proposed, host.address)));
+        }
+    }
+
     pub(super) fn note_start(&mut self, id: HostId) {
+        self.note_saved_proposal(id);
         let Host { address, process: Some(process), volume, knowledge, .. } = &mut self.hosts[id] else { return };
         knowledge.add(volume.descent.recovered_for);
         let record = EnsembleRecord::load(&*volume.disk).ok().and_then(Result::ok).unwrap_or_default();

@@ -3,7 +3,6 @@
 use zkd_core::config::ServerRole;
 use zkd_core::database::storage::{Dir, Disk};
 use zkd_core::replication::peer::Input;
-use zkd_core::replication::zab::EnsembleRecord;
 use zkd_core::wire::ids::{Sid, Zxid};
 
 use super::Site;
@@ -153,20 +152,6 @@ impl Site {
         }
         host.files.put(ZOO_CFG, text);
         host.knowledge = self.ledger.knowledge_of(entries);
-        self.note_saved_proposal(id, entries);
-    }
-
-    /// The operator has left a saved proposal in place. It is one of the host's files, unless the data show that these entries
-    /// are an edit.
-    fn note_saved_proposal(&mut self, id: HostId, entries: &Entries) {
-        let host = &mut self.hosts[id];
-        let Some(proposed) = host.files.members(host.id).and_then(|members| members.proposed().cloned()) else {
-            return;
-        };
-        let record = EnsembleRecord::load(&*host.volume.disk).ok().and_then(Result::ok).unwrap_or_default();
-        if record.configurations.last().is_none_or(|committed| entries.are_in(committed)) {
-            host.knowledge.add(self.ledger.knowledge_of(&Entries::of(&proposed, host.address)));
-        }
     }
 
     /// The operator has replaced a host's files by others than [`Self::install_entries`] writes.
