@@ -242,7 +242,10 @@ impl Leader {
 
     /// Counts it if a learner that has its own limit on txns has hung up before the epoch was established.
     pub(super) fn note_hang_up(&self, peer: &mut PeerState, learner: &LearnerHandler) {
-        if let Some(sid) = learner.sid.filter(|_| self.is_synchronising() && !learner.features.carries_any_txn()) {
+        if self.is_synchronising()
+            && !learner.features.carries_any_txn()
+            && let Some(sid) = learner.sid
+        {
             *peer.members.hang_ups.entry(sid).or_default() += 1;
         }
     }
