@@ -184,10 +184,11 @@ def open_old_ttls(kind, zkd):
 def check_old_ttls(zkd):
     ours, apaches = open_old_ttls(zkd, zkd), open_old_ttls(servers.Apache39, zkd)
     paths, apaches_paths = ([sorted(tree) for tree in trees] for trees in (ours, apaches))
-    assert paths == apaches_paths, "TTL znodes of 3.5.3, with and without emulation: Apache shows %s, zkd shows %s" % (
-        apaches_paths, paths)
-    assert "/stays" in ours[0] and "/stays" not in ours[1], (
-        "expected that /stays is there with emulation and deleted without, found %s" % paths)
+    assert paths[0] == apaches_paths[0] and "/stays" in paths[0], (
+        "TTL znodes of 3.5.3, with emulation: Apache shows %s, zkd shows %s" % (apaches_paths[0], paths[0]))
+    # Without emulation, Apache takes them for the ephemeral znodes of dead sessions. For zkd, a missing setting deletes nothing.
+    assert paths[1] == sorted([*apaches_paths[1], "/goes", "/stays"]), (
+        "TTL znodes of 3.5.3, without emulation: Apache shows %s, zkd shows %s" % (apaches_paths[1], paths[1]))
     owners = [trees[0]["/stays"][1]["ephemeralOwner"] for trees in (ours, apaches)]
     assert owners == [0, 0], "expected that zkd and Apache show no owner of a TTL znode of 3.5.3, they show %s" % owners
 
