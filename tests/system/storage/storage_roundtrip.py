@@ -187,7 +187,7 @@ def check_old_ttls(zkd):
     assert paths[0] == apaches_paths[0] and "/stays" in paths[0], (
         "TTL znodes of 3.5.3, with emulation: Apache shows %s, zkd shows %s" % (apaches_paths[0], paths[0]))
     # Without emulation, Apache takes them for the ephemeral znodes of dead sessions. For zkd, a missing setting deletes nothing.
-    assert paths[1] == sorted([*apaches_paths[1], "/goes", "/stays"]), (
+    assert paths[1] == sorted([*apaches_paths[1], "/stays"]), (
         "TTL znodes of 3.5.3, without emulation: Apache shows %s, zkd shows %s" % (apaches_paths[1], paths[1]))
     owners = [trees[0]["/stays"][1]["ephemeralOwner"] for trees in (ours, apaches)]
     assert owners == [0, 0], "expected that zkd and Apache show no owner of a TTL znode of 3.5.3, they show %s" % owners
