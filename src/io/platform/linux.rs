@@ -115,7 +115,7 @@ pub(crate) fn without_unacknowledged_timeout(builder: reqwest::ClientBuilder) ->
 /// Makes a socket queue little more than it has sent (`TCP_NOTSENT_LOWAT`). Otherwise it queues megabytes, and is writable again
 /// only when a third of them is gone, so that a slow reader looks like a stuck one.
 pub fn keep_little_unsent(socket: &socket2::Socket) {
-    let _if_supported = socket.set_tcp_notsent_lowat(64 << 10);
+    limit_unsent(socket, 64 << 10);
 }
 
 /// The address of a local socket that has no file: unix(7).

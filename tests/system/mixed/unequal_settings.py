@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from support.client import Client, error_code
+from support.codes import BAD_ARGUMENTS, TTL
 from support.comparisons import assert_equal
 from support.ensemble import Ensemble, Member, apache39, zkd
 from support.program import argument_parser
@@ -23,10 +24,9 @@ Kind = Callable[..., Any]
 
 HIGH_LIMIT = {"jute.maxbuffer": "4000000"}
 LARGE = bytes(3_000_000)
-BAD_ARGUMENTS = -8
 # Three that fail at the large write, that of the others, and two to spare on a busy machine.
 NEW_EPOCHS_MAX = 6
-WITH_TTL = 5
+DEPARTURE = "the connection to the leader was lost"
 DAY_MS = 86_400_000
 
 
@@ -74,6 +74,7 @@ def leader_has_higher_limit(own: Kind, other: Kind, carries: bool) -> str:
 def follower_has_higher_limit(own: Kind, other: Kind, carries: bool) -> str:
     with Ensemble([with_settings(own, HIGH_LIMIT), other, other]) as ensemble:
         ensemble.make_last_member_lead()
+        earlier_departures = ensemble[1].log_text().count(DEPARTURE)
         with ensemble.client(ensemble[1]) as innocent:
             outcome = write_large(ensemble[1])
             assert_equal("the outcome of the large write", outcome, BAD_ARGUMENTS if carries else None)
@@ -84,8 +85,9 @@ def follower_has_higher_limit(own: Kind, other: Kind, carries: bool) -> str:
                     resumed.create("/innocent")
             else:
                 innocent.create("/innocent")
-        departures = ensemble[1].log_text().count("the connection to the leader was lost")
-        assert departures <= 3, f"the follower has lost its leader {departures} times"
+        departures = ensemble[1].log_text().count(DEPARTURE) - earlier_departures
+        # The write is sent, and sent again once.
+        assert departures <= 2, f"the follower has lost its leader {departures} times"
         return f"another client goes on, after {departures} interruptions"
 
 
@@ -96,7 +98,7 @@ def leader_lacks_ttl(binary: str) -> str:
         leader = ensemble.wait_for_roles()
         ensemble[3].launch()
         client: Client = ensemble.client(leader)
-        client.call("createTTL", create_body("/lease", flags=WITH_TTL, ttl_ms=DAY_MS))
+        client.call("createTTL", create_body("/lease", flags=TTL, ttl_ms=DAY_MS))
         client.close_session()
         ensemble.wait_for_roles()
         ensemble.create_through(ensemble[3], "/seen")

@@ -186,7 +186,8 @@ def check_old_ttls(zkd):
     paths, apaches_paths = ([sorted(tree) for tree in trees] for trees in (ours, apaches))
     assert paths[0] == apaches_paths[0] and "/stays" in paths[0], (
         "TTL znodes of 3.5.3, with emulation: Apache shows %s, zkd shows %s" % (apaches_paths[0], paths[0]))
-    # Without emulation, Apache takes them for the ephemeral znodes of dead sessions. For zkd, a missing setting deletes nothing.
+    # Without emulation, Apache takes them for the ephemeral znodes of dead sessions. zkd does so only for /goes, whose TTL of over
+    # 34 years makes its owner look like the ID of a session.
     assert paths[1] == sorted([*apaches_paths[1], "/stays"]), (
         "TTL znodes of 3.5.3, without emulation: Apache shows %s, zkd shows %s" % (apaches_paths[1], paths[1]))
     owners = [trees[0]["/stays"][1]["ephemeralOwner"] for trees in (ours, apaches)]

@@ -181,7 +181,7 @@ fn notices(members: &[Member]) -> Vec<Finding> {
         if let Some(id) = leader.and_then(|leader| other_ensemble(info, leader)) {
             say(Subject::Data, &format!("has the data of another ensemble, {id}"));
         }
-        // Beyond the limit, it is a problem.
+        // `problems` reports a member that is more than `BEHIND_MAX` behind.
         let is_slightly_behind = member.behind.is_some_and(|behind| (1..=BEHIND_MAX).contains(&behind));
         if is_slightly_behind && info.serves && info.lag_ms.is_none() {
             say(

@@ -12,8 +12,7 @@ use super::read_buffer::ReadBuffer;
 use super::snapshot_body::{BodyProgress, SnapshotBodyFault, SnapshotBodyReader, SnapshotSink};
 use crate::config::Compression;
 use crate::wire::ids::Zxid;
-use crate::wire::jute::RECORD_BYTES_MAX;
-use crate::wire::jute::{JuteError, JuteWrite, Parsed, fail, int, long, text};
+use crate::wire::jute::{JuteError, JuteWrite, Parsed, RECORD_BYTES_MAX, fail, int, long, text};
 use crate::wire::txn::TxnDigest;
 
 /// The end of every complete file: `/` as a jute string. Apache looks for it before it loads a file.

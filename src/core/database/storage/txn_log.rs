@@ -12,8 +12,7 @@ use super::Disk;
 use super::damage::is_intact_record;
 use super::read_buffer::ReadBuffer;
 use crate::wire::ids::Zxid;
-use crate::wire::jute::JuteError;
-use crate::wire::jute::RECORD_BYTES_MAX;
+use crate::wire::jute::{JuteError, RECORD_BYTES_MAX};
 
 /// The length of the file header in bytes.
 pub const HEADER_LENGTH: usize = 16;

@@ -158,13 +158,13 @@ impl QuorumPeer {
 }
 
 fn why_no_leader(peer: &PeerState, election: &Election) -> String {
+    // An empty server would wait in vain for a leader that its entries do not lead to.
+    if peer.log.last <= Zxid::ZERO
+        && let Some(reason) = peer.why_told_members_are_unheeded()
+    {
+        return reason;
+    }
     match peer.provenance.state {
-        // An empty server would wait in vain for a leader that its entries do not lead to.
-        _ if peer.log.last <= Zxid::ZERO
-            && let Some(reason) = peer.why_told_members_are_unheeded() =>
-        {
-            return reason;
-        }
         HistoryState::Lost if peer.is_repairing() => {
             return "the database here is damaged, so this server does not vote until a leader has sent it a new one; that needs \
                     a quorum of other members with intact files"

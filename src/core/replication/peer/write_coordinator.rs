@@ -116,7 +116,9 @@ impl WriteCoordinator {
             let sessions = database.tree().ephemeral_sessions();
             sessions.filter(|id| !database.sessions().contains_key(id)).collect()
         };
-        if orphans.extract_if(.., |owner| ZnodeOwner::may_be_ttl(owner.0)).count() > 0 {
+        let found = orphans.len();
+        orphans.retain(|owner| !ZnodeOwner::may_be_ttl(owner.0));
+        if orphans.len() < found {
             warn!(
                 "znodes with a TTL do not expire while this server leads; set extendedTypesEnabled and emulate353TTLNodes as \
                  they were when those were created"

@@ -139,7 +139,9 @@ impl World {
         let has_new_lines =
             |node: &usize| Some(self.servers[*node].members.committed()) == self.plan.new_lines.as_ref();
         let old = &self.plan.ensemble;
-        if let Some(lines) = self.plan.new_lines.as_ref().filter(|_| survivors.iter().any(has_new_lines)) {
+        if let Some(lines) = &self.plan.new_lines
+            && survivors.iter().any(has_new_lines)
+        {
             if configurations.iter().any(|members| members.same_quorums(old)) && !has_all_writes(old, lines, votes) {
                 return false;
             }

@@ -77,7 +77,7 @@ impl Leader {
         let is_early = now.instant < self.elected_at + election.grace();
         let may_join = |sid| match self.learners.values().find(|learner| learner.sid == Some(sid)) {
             Some(learner) => !learner.is_observer() && !self.is_left_out(learner),
-            // It would come back, and hang up again.
+            // A server that keeps hanging up would come back, and do so again (E11).
             None if self.may_be_unreadable_for(peer, sid) => false,
             None => {
                 let is_supporter = election.support_of(sid) == Support::Present;

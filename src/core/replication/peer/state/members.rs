@@ -222,7 +222,7 @@ impl PeerState {
         true
     }
 
-    /// Notes the active configuration of another server: its hosts, or its static voters for the choice of a successor.
+    /// Notes the active configuration of another server. With `reconfigEnabled`, also learns the hosts in it.
     pub(crate) fn note_config(&mut self, from: Sid, proof: &Proof, members: &Ensemble) {
         if proof.standing(from, self.membership()) == Standing::OtherHost {
             return;
@@ -230,10 +230,7 @@ impl PeerState {
         if self.members.active_at.get(&from) != Some(members) {
             self.members.active_at.insert(from, members.clone());
         }
-        if !self.reconfigures() {
-            return;
-        }
-        if !proof.may_announce_members(from, self.me(), self.membership()) {
+        if !self.reconfigures() || !proof.may_announce_members(from, self.me(), self.membership()) {
             return;
         }
         // Behind NAT, servers with wildcards can recognise each other only after they have learned their hosts.

@@ -18,7 +18,8 @@ struct Setting {
 const RECONFIG: &str = "reconfigEnabled";
 const REQUEST_LIMIT: &str = "jute.maxbuffer";
 
-/// The settings that must match, and that the protocol core reads. Those that change most come twice.
+/// The settings that must match, and that the protocol core reads. Those whose difference has caused faults come
+/// twice, so that they are drawn more often.
 const SETTINGS: [Setting; 17] = [
     Setting { key: REQUEST_LIMIT, values: ["1048575", "2000"] },
     Setting { key: REQUEST_LIMIT, values: ["1048575", "2000"] },
