@@ -71,6 +71,29 @@ def leader_has_higher_limit(own: Kind, other: Kind, carries: bool) -> str:
         return f"others cannot write for {max(pauses):.1f} s"
 
 
+def two_have_higher_limit(own: Kind, other: Kind) -> str:
+    """Both have the large txn in their logs, so each can win an election that the other stays out of."""
+    high = with_settings(own, HIGH_LIMIT)
+    with Ensemble([other, other, other, high, high]) as ensemble:
+        ensemble.wait_for_roles()
+        ensemble.write_through_every_member("/before")
+        for member in ensemble.members[:3]:
+            member.kill()
+        ensemble.wait_for_no_service(ensemble.members[3:])
+        # No server has a newer history than the two, and they have the highest numbers.
+        for member in ensemble.members[:3]:
+            member.launch()
+            ensemble.wait_for_roles()
+        leader = ensemble.wait_for_roles()
+        assert leader.number > 3, f"the test is wrong: server {leader.number} leads"
+        epoch = leader.epoch()
+        assert_equal("the outcome of the large write", write_large(leader), None)
+        ensemble.create_through(ensemble[1], "/after")
+        new_epochs = ensemble.wait_for_roles().epoch() - epoch
+        assert new_epochs <= 2 * NEW_EPOCHS_MAX, f"the large write has cost {new_epochs} epochs"
+        return f"the others go on after {new_epochs} epochs"
+
+
 def follower_has_higher_limit(own: Kind, other: Kind, carries: bool) -> str:
     with Ensemble([with_settings(own, HIGH_LIMIT), other, other]) as ensemble:
         ensemble.make_last_member_lead()
@@ -134,6 +157,8 @@ def main() -> int:
     for name, other in others.items():
         print(f"a higher limit at the leader, beside {name}: {leader_has_higher_limit(own, other, other is own)}")
         print(f"a higher limit at a follower, beside {name}: {follower_has_higher_limit(own, other, other is own)}")
+    if args.earlier:
+        print(f"a higher limit at two of five, beside an earlier release: {two_have_higher_limit(own, zkd(args.earlier))}")
     print(f"a leader without extendedTypesEnabled: {leader_lacks_ttl(args.zkd)}")
     print(f"a leader without reconfigEnabled: {leader_lacks_reconfig(args.zkd)}")
     return 0

@@ -74,7 +74,7 @@ impl QuorumPeer {
         let Role::Leading(leader) = &self.role else { return None };
         let voters = self.state.membership().voters();
         let Sid(id) = voters.into_iter().find(|sid| leader.may_be_unreadable_for(&self.state, *sid))?;
-        self.state.members.hang_ups.clear();
+        Leader::forgive_last_hang_ups(&mut self.state);
         let reason = format!(
             "server {id} keeps hanging up while it is synchronised; if its log names a length or a field that is too large, \
              raise its jute.maxbuffer"

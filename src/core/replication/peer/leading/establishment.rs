@@ -250,6 +250,14 @@ impl Leader {
         }
     }
 
+    /// Gives each server one more attempt, because its limit may be raised meanwhile. More would take so long that two leaders
+    /// with the txn could take turns for ever.
+    pub(in crate::replication::peer) fn forgive_last_hang_ups(peer: &mut PeerState) {
+        for count in peer.members.hang_ups.values_mut() {
+            *count = INNOCENT_HANG_UPS.min(*count);
+        }
+    }
+
     const fn is_synchronising(&self) -> bool {
         matches!(
             self.phase,
