@@ -68,6 +68,8 @@ pub(crate) struct Client {
     xid: i32,
     serial: u32,
     pending: VecDeque<Pending>,
+    /// The pings on this connection that were answered ahead of their turn. One that was answered unseen is answered again.
+    early_pings: VecDeque<Pending>,
     reads: Reads,
     watches: Watches,
     persistent_watch: Option<PersistentWatch>,
@@ -105,6 +107,7 @@ impl Client {
             xid: 0,
             serial: 0,
             pending: VecDeque::new(),
+            early_pings: VecDeque::new(),
             reads: Reads::default(),
             watches: Watches::default(),
             persistent_watch: None,
@@ -117,6 +120,18 @@ impl Client {
             served: 0,
             idles_until: 0,
             stopped: false,
+        }
+    }
+
+    /// Puts a ping that was answered early back in its place, if its turn has come.
+    fn expect_repeated_ping(&mut self) {
+        let next = self.pending.front();
+        if next.is_some_and(|next| next.xid == ReplyHeader::PING_XID) {
+            return;
+        }
+        let has_its_turn = |ping: &mut Pending| next.is_none_or(|next| ping.serial < next.serial);
+        if let Some(ping) = self.early_pings.pop_front_if(has_its_turn) {
+            self.pending.push_front(ping);
         }
     }
 
@@ -141,6 +156,7 @@ impl Client {
     fn forget(&mut self) {
         self.session = SessionId::NONE;
         self.pending.clear();
+        self.early_pings.clear();
         self.persistent_watch = None;
         (self.reads, self.watches) = (Reads::default(), Watches::default());
     }
@@ -383,6 +399,7 @@ impl World {
         if client.conn() == Some(conn) {
             client.state = State::Idle;
             client.pending.clear();
+            client.early_pings.clear();
             client.watches.disconnected();
         }
     }
@@ -498,13 +515,16 @@ impl World {
             }
             return;
         }
+        if header.xid == ReplyHeader::PING_XID && header.zxid > client.reads.seen() {
+            client.expect_repeated_ping();
+        }
         // A ping may overtake requests that wait, or be answered before the server has seen it.
         if header.xid == ReplyHeader::PING_XID && client.pending.front().is_none_or(|pending| pending.xid != header.xid)
         {
             let seen = client.reads.seen();
             assert!(header.zxid <= seen, "[session order] a ping overtakes with {}, after {seen}", header.zxid);
             let ping = client.pending.iter().position(|pending| pending.xid == header.xid);
-            ping.and_then(|at| client.pending.remove(at));
+            client.early_pings.extend(ping.and_then(|at| client.pending.remove(at)));
             return;
         }
         let pending = client.pending.pop_front().expect("[sessions] an answer to nothing");

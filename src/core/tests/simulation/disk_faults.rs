@@ -32,12 +32,14 @@ impl World {
     /// in Apache, so it cannot follow. Its log tells the operator to resynchronise it.
     pub(crate) fn resynchronise_servers_without_a_vote(&mut self) {
         let Some((epoch, leader)) = self.invariants.leaders.newest() else { return };
+        // With `leaderServes=no`, a leader never serves.
+        let is_leading = self.invariants.role_status[leader].epoch == epoch;
         for node in 0..self.servers.len() {
             if self.servers[leader].members.is_voter(sid(node)) || self.servers[node].process.is_none() {
                 continue;
             }
             let accepted = read_epoch(&*self.servers[node].disk, EpochFile::Accepted).ok().flatten();
-            if accepted.is_none_or(|accepted| accepted <= epoch) || !self.invariants.role_status[leader].serves {
+            if accepted.is_none_or(|accepted| accepted <= epoch) || !is_leading {
                 continue;
             }
             self.trace(|world| format!("an operator resynchronises {}", world.name(node)));

@@ -302,6 +302,7 @@ impl World {
                 self.trace_input(node, &input);
             }
             self.note_witness(node, &input);
+            self.invariants.handles(node, &input);
             // The election port says this with the notification. As an input of its own, it would change what every seed draws.
             if let Input::Notified(from, ..) = input
                 && self.knows_address(node, from)

@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 
 use zkd_core::database::pipeline::Database;
 use zkd_core::database::storage::epochs::{EpochFile, Epochs};
-use zkd_core::replication::peer::{Mode, RoleStatus};
+use zkd_core::replication::peer::{Input, Mode, RoleStatus};
 use zkd_core::replication::zab::{Ensemble, LoggedTxn, Packet, Recipient};
 use zkd_core::wire::ids::{Epoch, LinkId, SessionId, Zxid};
 use zkd_core::wire::proto::{ErrorCode, OpCode, OpKind, ReplyHeader};
@@ -172,6 +172,17 @@ impl Invariants {
         for packet in packets {
             if let Packet::Request(request) = packet {
                 self.syncs.received(node, link, request, self.durability.logged[node]);
+            }
+        }
+    }
+
+    /// A server is about to handle an input.
+    pub(crate) fn handles(&mut self, node: usize, input: &Input) {
+        if let Input::Writes(writes) = input
+            && self.role_status[node].mode == Mode::Leader
+        {
+            for write in writes {
+                self.syncs.received_own(node, write.session, write.xid);
             }
         }
     }

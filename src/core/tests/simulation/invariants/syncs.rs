@@ -1,7 +1,7 @@
 //! A learner's `sync` is answered before any write that it forwarded afterwards is committed (zab.md 7). The learner matches what
 //! comes back with its requests by their order, so otherwise that write would never be answered.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use zkd_core::replication::zab::{LearnerRequest, Packet};
@@ -28,12 +28,20 @@ enum Forwarded {
 #[derive(Default)]
 pub(super) struct Syncs {
     waiting: BTreeMap<(usize, LinkId), VecDeque<Forwarded>>,
+    /// The session and xid of the writes that each server has got from its own clients as a leader.
+    own_writes: BTreeSet<(usize, SessionId, i32)>,
 }
 
 impl Syncs {
     /// A server has started, and numbers its links anew.
     pub(super) fn forget(&mut self, node: usize) {
         self.waiting.retain(|(other, _), _| *other != node);
+        self.own_writes.retain(|(other, ..)| *other != node);
+    }
+
+    /// A leader gets a write from one of its own clients.
+    pub(super) fn received_own(&mut self, node: usize, session: SessionId, xid: i32) {
+        self.own_writes.insert((node, session, xid));
     }
 
     /// A request arrives at a server whose log ends at `logged`.
@@ -70,6 +78,10 @@ impl Syncs {
             Packet::Commit(zxid) | Packet::Inform { zxid, .. } if !waiting.is_empty() => {
                 let body = lineage.body(zxid);
                 let header = LogEntry::decode(&body).expect("a txn that was proposed").header;
+                // The txn can be of an earlier connection of that client, to the leader itself.
+                if self.own_writes.contains(&(node, header.session, header.cxid)) {
+                    return;
+                }
                 let is_committed = |request: &Forwarded| {
                     matches!(*request, Forwarded::Write { session, cxid, after, is_ambiguous: false, .. }
                         if session == header.session && cxid == header.cxid && after < zxid)
