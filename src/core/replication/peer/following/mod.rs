@@ -509,6 +509,7 @@ impl Learner {
             );
             return Err(Leave::avoiding(self.leader, peer.avoid_time(), &reason));
         }
+        peer.unused_epoch = None;
         if number == accepted {
             self.acknowledge_epoch(peer, epoch, Promise::Repeated);
         } else {

@@ -35,9 +35,13 @@ impl Discovery {
     /// The new epoch has to be above the newest that was promised, and above the epoch of the active members: the next members have
     /// the zxid of a txn as their version, which has to be newer.
     pub(super) fn begin(peer: &PeerState, until: Instant) -> Self {
-        let epoch_of_members = Zxid(peer.membership().newest_version()).epoch();
-        let highest = peer.epochs.accepted.max(peer.promised).max(epoch_of_members);
-        Self { highest, reported: [peer.me()].into(), until }
+        let version = Zxid(peer.membership().newest_version());
+        let accepted = peer.epochs.accepted;
+        // A promise to itself can serve for another attempt. Otherwise each one would raise it, and an Apache leader with a lower
+        // epoch would keep this server out.
+        let offers_it_again = peer.unused_epoch == Some(accepted) && version <= Zxid::new(accepted, 0);
+        let own = if offers_it_again { accepted - 1 } else { accepted.max(version.epoch()) };
+        Self { highest: own.max(peer.promised), reported: [peer.me()].into(), until }
     }
 }
 
@@ -143,6 +147,7 @@ impl Leader {
         history.begin(EpochStart::of_leader(number, peer.log.last, &mut peer.random));
         let epoch = NewEpoch { number, history, joined_at: Instant::ORIGIN };
         name_first_configuration(peer, epoch.zxid());
+        peer.unused_epoch = Some(number);
         peer.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
         let own = peer.own_history().reported();
         let until = now.instant + peer.init_limit();
@@ -229,6 +234,7 @@ impl Leader {
         {
             establishment.step = EstablishmentStep::Synchronising { synced: BTreeSet::new() };
             establishment.epoch.joined_at = now.instant;
+            peer.unused_epoch = None;
             establishment.extend(peer, now);
             let history = establishment.epoch.history.clone();
             let number = establishment.epoch.number;

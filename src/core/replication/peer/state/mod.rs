@@ -81,6 +81,8 @@ pub(super) struct PeerState {
     pub(super) epochs: Epochs,
     /// The newest epoch that a voter had accepted while this server led with an older one.
     pub(super) promised: Epoch,
+    /// The epoch of this server's last attempt to lead, if it was not claimed, and no other leader has offered it since.
+    pub(super) unused_epoch: Option<Epoch>,
     /// How many epoch files are being written, and logs truncated. No new role begins before that is done.
     disk_work: usize,
     next_link: u64,
@@ -122,6 +124,7 @@ impl PeerState {
             database,
             epochs,
             promised: 0,
+            unused_epoch: None,
             disk_work: 0,
             next_link: 0,
             disk_full: false,
