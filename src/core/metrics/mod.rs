@@ -28,6 +28,7 @@ mod settings;
 mod summary;
 mod top_list;
 mod warning;
+mod warning_kind;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -49,6 +50,7 @@ pub use settings::{SettingsHealth, SettingsMetrics, SettingsTrust};
 pub use summary::Summary;
 pub use top_list::{Count, TopList};
 pub use warning::Warning;
+pub use warning_kind::WarningKind;
 
 macro_rules! names {
     ($(#[$doc:meta])* $kind:ident: $($name:ident,)*) => {

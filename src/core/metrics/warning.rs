@@ -14,9 +14,6 @@ const PATH_CHARS_MAX: usize = 200;
 /// How many learners a text names.
 const NAMED_LEARNERS_MAX: usize = 5;
 
-/// How the texts about certificates that keep members apart begin.
-const CANNOT_RECONNECT: &str = "cannot reconnect to";
-
 /// What `zkd status` and the console say about a server. Sizes are in bytes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the texts below describe them")]
@@ -62,25 +59,6 @@ pub enum Warning {
 }
 
 impl Warning {
-    /// Whether the warning with this [`text`](Self::text) is about what clients store or watch, so that it says nothing about whether
-    /// a member can be restarted. It goes by the text, because that is all that servers report.
-    #[must_use]
-    pub fn is_about_clients(text: &str) -> bool {
-        const STARTS: [&str; 4] = [
-            "uses ",
-            "is running out of sequence numbers",
-            "refuses writes of the application ",
-            "refuses writes of an application ",
-        ];
-        STARTS.iter().any(|start| text.starts_with(start))
-    }
-
-    /// Whether the warning with this [`text`](Self::text) says that a member is lost once its present connections end.
-    #[must_use]
-    pub fn prevents_reconnection(text: &str) -> bool {
-        text.starts_with(CANNOT_RECONNECT) || text == Self::DistrustsOwnCertificate.text(|_| false)
-    }
-
     /// Whether a server with this warning works now, but would not come back after a restart.
     #[must_use]
     pub const fn prevents_restart(&self) -> bool {
@@ -214,14 +192,14 @@ impl Warning {
                 "no longer trusts its own certificate, so the next election may fail: correct its ssl.quorum trust stores".into()
             }
             Self::RefusedByServers { reason } => {
-                format!("{CANNOT_RECONNECT} the other servers, because they refuse its certificate ({reason})")
+                format!("cannot reconnect to the other servers, because they refuse its certificate ({reason})")
             }
             Self::UntrustedByServers { servers } => format!(
-                "{CANNOT_RECONNECT} {servers}, where the CA of its certificate is not trusted: give it a new certificate, or \
+                "cannot reconnect to {servers}, where the CA of its certificate is not trusted: give it a new certificate, or \
                  correct the ssl.quorum trust stores there"
             ),
             Self::DistrustsServers { servers } => format!(
-                "{CANNOT_RECONNECT} {servers}, because it does not trust the CA of the certificates there: correct its \
+                "cannot reconnect to {servers}, because it does not trust the CA of the certificates there: correct its \
                  ssl.quorum trust stores"
             ),
             Self::NeedsRevocationHost { reason } => {
@@ -250,29 +228,5 @@ fn learner_name(learner: &ConnectedLearner) -> String {
     match learner.sid {
         Some(sid) => format!("server {} at {}", sid.0, learner.address),
         None => format!("a server at {}", learner.address),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_warnings_about_usage_are_about_clients() {
-        let text = || "uses a".to_owned();
-        for (warning, expected) in [
-            (Warning::FullQuota { name: text(), path: text() }, true),
-            (Warning::DataNearLimit { percent: 90, max: 1, growing: None }, true),
-            (Warning::WatchesNearLimit { percent: 90, max: 1, client: ([127, 0, 0, 1], 1).into(), paths: 1 }, true),
-            (Warning::ShortOfSequenceNumbers { parent: text() }, true),
-            (Warning::MissingFile { name: text() }, false),
-            (Warning::Repairing { reason: text() }, false),
-            (Warning::RefusesNewCertificate { reason: text() }, false),
-            (Warning::NoRoomForSnapshot, false),
-        ] {
-            for may_name in [false, true] {
-                assert_eq!(Warning::is_about_clients(&warning.text(|_| may_name)), expected, "{warning:?}");
-            }
-        }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use zkd_client::admin_api::overview::{KnownMember, LastBackup, MemberInfo, MemberPorts, SharingState};
 use zkd_core::config::{HostPort, ServerSpec};
-use zkd_core::metrics::Warning;
+use zkd_core::metrics::{Warning, WarningKind};
 use zkd_core::replication::peer::{Input, Mode, RoleStatus};
 use zkd_core::replication::zab::{Ensemble, MemberCard, Membership};
 use zkd_core::time::{Millis, Now, SessionTimeout};
@@ -24,8 +24,10 @@ pub(super) fn info(view: &ServerView, reader: PathReader<'_>) -> String {
         info.secrets = owned(&view.settings.get().secrets_to_match());
     }
     let quorum_credentials = info.quorum_credentials.take();
+    let warning_kinds = std::mem::take(&mut info.warning_kinds);
     // Serialising cannot fail: all keys are strings.
-    serde_json::to_string(&InfoResponse { id: info.id, info, quorum_credentials }).unwrap_or_default() + "\n"
+    serde_json::to_string(&InfoResponse { id: info.id, info, quorum_credentials, warning_kinds }).unwrap_or_default()
+        + "\n"
 }
 
 fn owned(values: &BTreeMap<&str, String>) -> BTreeMap<String, String> {
@@ -40,6 +42,8 @@ struct InfoResponse {
     info: MemberInfo,
     #[serde(skip_serializing_if = "Option::is_none")]
     quorum_credentials: Option<QuorumCredentials>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    warning_kinds: BTreeMap<String, WarningKind>,
 }
 
 pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberInfo {
@@ -56,7 +60,11 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     let texts = |reader: PathReader<'_>| -> Vec<_> {
         warnings.iter().map(|warning| warning.text(|path| reader.may_name(&view.database.read(), path))).collect()
     };
-    let (warnings, without_paths) = (texts(reader), texts(PathReader::Outsider));
+    let (for_reader, without_paths) = (texts(reader), texts(PathReader::Outsider));
+    let mut warning_kinds = BTreeMap::new();
+    for texts in [&for_reader, &without_paths] {
+        warning_kinds.extend(texts.iter().cloned().zip(warnings.iter().map(Warning::kind)));
+    }
     let recent = view.history.last_minute();
     let space = view.disks.spaces().logs;
     let backup = view.backup.end(wall).map(|end| LastBackup {
@@ -79,7 +87,7 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     if certificates.iter().any(|own| auth.is_revoked(&own.id, own.not_before)) {
         notices.push(Warning::RevokedCertificate);
     }
-    MemberInfo {
+    let mut info = MemberInfo {
         ensemble_id: role_status.ensemble_id.map(|id| id.to_string()),
         shared_settings: sharing
             .applied
@@ -92,7 +100,7 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
             .certificates
             .iter()
             .find_map(|tls| tls.quorum_credentials(view.settings.get().tls.quorum)),
-        notices: notices.iter().map(|notice| notice.text(|_| false)).collect::<BTreeSet<_>>(),
+        notices: BTreeSet::new(),
         settings: owned(&view.settings.get().settings_to_match()),
         secrets: BTreeMap::new(),
         id: me.map(|me| me.0),
@@ -113,8 +121,9 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         uptime_seconds: now.since(view.info.started_at).as_secs(),
         version: concat!("zkd ", env!("CARGO_PKG_VERSION")).to_owned(),
         hangs: view.metrics.pulse.hangs(now),
-        warnings_without_paths: Some(without_paths).filter(|texts| *texts != warnings),
-        warnings,
+        warnings_without_paths: Some(without_paths).filter(|texts| *texts != for_reader),
+        warnings: for_reader,
+        warning_kinds,
         no_service: role_status
             .no_service
             .as_ref()
@@ -129,7 +138,11 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         members: ensemble.map(|ensemble| known_members(view, &role_status, ensemble)).unwrap_or_default(),
         survives_failure: ensemble.is_some() && role_status.failures_tolerated() != Some(0),
         quorum: role_status.quorum().iter().map(|sid| sid.0).collect(),
+    };
+    for notice in &notices {
+        info.note(notice);
     }
+    info
 }
 
 /// Adds to the peer's reason what only the I/O layer knows.

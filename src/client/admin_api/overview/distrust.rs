@@ -47,7 +47,7 @@ pub(super) fn note_distrust(members: &mut [Member]) {
     for (id, warning) in blame(refusals) {
         let member = members.iter_mut().find(|member| member.id == Some(id));
         if let Some(info) = member.and_then(|member| member.info.as_mut()) {
-            info.notices.insert(warning.text(|_| false));
+            info.note(&warning);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The sentences of a verdict, each with what it is about. The console colours its tiles by them, and judges nothing itself.
 
 use serde::Serialize;
-use zkd_core::metrics::Warning;
+use zkd_core::metrics::WarningKind;
 
 use super::Member;
 
@@ -55,41 +55,19 @@ pub enum Subject {
     Other,
 }
 
-impl Subject {
-    /// The subject of the [`Warning`] with this text. It goes by the text, because that is all that servers report.
-    pub(super) fn of_warning(text: &str) -> Self {
-        const STARTS: [(&str, Subject); 9] = [
-            ("lags ", Subject::Lag),
-            ("is filling its disk", Subject::Disk),
-            ("has no room on its disk", Subject::Disk),
-            ("keeps fewer snapshots", Subject::Disk),
-            ("has no free inodes", Subject::Disk),
-            ("has only ", Subject::Disk),
-            ("has a disk that does not respond", Subject::Disk),
-            ("has a tree ", Subject::Data),
-            ("has a damaged database", Subject::Data),
-        ];
-        // What follows a semicolon or a quotation mark can be the name of a znode.
-        let own_words = text.split([';', '"']).next().unwrap_or_default();
-        if Warning::is_about_clients(text) {
-            return if own_words.ends_with(" for watches") { Self::Watches } else { Self::Data };
+impl From<WarningKind> for Subject {
+    fn from(kind: WarningKind) -> Self {
+        match kind {
+            WarningKind::ClientData | WarningKind::Tree => Self::Data,
+            WarningKind::ClientWatches => Self::Watches,
+            WarningKind::Lag => Self::Lag,
+            WarningKind::Disk => Self::Disk,
+            WarningKind::EndangersRestart
+            | WarningKind::CannotReconnect
+            | WarningKind::Revoked
+            | WarningKind::Other => Self::Other,
         }
-        let known = STARTS.into_iter().find(|(start, _)| text.starts_with(start));
-        known.map_or(Self::Other, |(_, subject)| subject)
     }
-}
-
-/// Whether a server's notice with this text says that a restart, or the election after one, may cut that server off. A rolling
-/// restart must stop for it, so it is a warning. Like [`Subject::of_warning`], this goes by the text, for servers of any release.
-pub(super) fn endangers_restart(notice: &str) -> bool {
-    const STARTS: [&str; 5] = [
-        "could not rejoin after a restart",
-        "has a revoked certificate",
-        "has a certificate that clients refuse",
-        "does not use its new certificate",
-        "cannot read its changed keys or certificates",
-    ];
-    Warning::prevents_reconnection(notice) || STARTS.iter().any(|start| notice.starts_with(start))
 }
 
 /// How serious a finding is.
@@ -107,6 +85,8 @@ pub enum Severity {
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::metrics::Warning;
+
     use super::*;
 
     #[test]
@@ -129,9 +109,7 @@ mod tests {
             (Warning::ShortOfInodes { free: 7 }, Subject::Disk),
             (Warning::KeepsOldCertificate, Subject::Other),
         ] {
-            for may_name in [false, true] {
-                assert_eq!(Subject::of_warning(&warning.text(|_| may_name)), expected, "{warning:?}");
-            }
+            assert_eq!(Subject::from(warning.kind()), expected, "{warning:?}");
         }
     }
 }

@@ -5,6 +5,7 @@ mod ask;
 mod collect;
 mod differences;
 mod distrust;
+mod earlier_warnings;
 mod endpoint;
 mod enforcement;
 mod findings;
@@ -23,7 +24,7 @@ use serde::{Deserialize, Serialize};
 pub use targets::{InvalidTarget, NamedServer, Route, Targets};
 pub use verdict::{Assessment, Level, Verdict};
 use zkd_core::config::SharingConfig;
-use zkd_core::metrics::Warning;
+use zkd_core::metrics::{Warning, WarningKind};
 use zkd_core::operations::health::{Liveness, MemberState};
 use zkd_core::replication::peer::Mode;
 use zkd_core::wire::ids::{Sid, Zxid};
@@ -117,7 +118,8 @@ impl Overview {
     pub fn level_of_members(&self) -> Level {
         let mut members = self.members.clone();
         for info in members.iter_mut().filter_map(|member| member.info.as_mut()) {
-            info.warnings.retain(|text| !Warning::is_about_clients(text));
+            let warnings = std::mem::take(&mut info.warnings).into_iter();
+            info.warnings = warnings.filter(|text| !info.kind_of(text).is_about_clients()).collect();
         }
         verdict::judge_named(&members, &self.known).level
     }
@@ -282,6 +284,10 @@ pub struct MemberInfo {
     /// The exception are those about certificates that a restart would make worse, which the verdict treats as warnings.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub notices: BTreeSet<String>,
+    /// The kind of each text in `warnings`, `warnings_without_paths` and `notices`. Only its own response has them, from 0.6.0 on.
+    #[serde(skip_serializing)]
+    #[cfg_attr(feature = "typescript", ts(skip))]
+    pub warning_kinds: BTreeMap<String, WarningKind>,
     /// The settings that must be the same on all members.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
@@ -394,15 +400,31 @@ impl MemberInfo {
         u64::from_str_radix(self.zxid.trim_start_matches("0x"), 16).unwrap_or_default()
     }
 
+    /// Adds a notice.
+    pub fn note(&mut self, notice: &Warning) {
+        let text = notice.text(|_| false);
+        self.warning_kinds.insert(text.clone(), notice.kind());
+        self.notices.insert(text);
+    }
+
+    /// The kind of one of its warnings or notices.
+    fn kind_of(&self, text: &str) -> WarningKind {
+        self.warning_kinds.get(text).copied().unwrap_or_else(|| earlier_warnings::kind_of(text))
+    }
+
     /// The notice that the other members would refuse its certificate, if it has one.
     #[must_use]
     pub fn why_refused(&self) -> Option<&String> {
-        self.notices.iter().find(|notice| Warning::prevents_reconnection(notice)).or_else(|| self.revocation())
+        self.notice(WarningKind::CannotReconnect).or_else(|| self.revocation())
+    }
+
+    fn notice(&self, kind: WarningKind) -> Option<&String> {
+        self.notices.iter().find(|notice| self.kind_of(notice) == kind)
     }
 
     /// The notice that its certificate is revoked, if it has one.
     fn revocation(&self) -> Option<&String> {
-        self.notices.get(&Warning::RevokedCertificate.text(|_| false))
+        self.notice(WarningKind::Revoked)
     }
 
     fn lacks_client_port(&self) -> bool {

@@ -9,7 +9,7 @@ use zkd_core::wire::ids::Sid;
 
 use super::distrust::unchecked_trust;
 use super::enforcement::silent_gaps;
-use super::findings::{Finding, Severity, Subject, endangers_restart};
+use super::findings::{Finding, Severity, Subject};
 use super::{Absence, KnownMember, LastBackup, Member, MemberInfo, differing_settings};
 
 /// A member that cannot measure its lag is reported if it lacks more transactions. Some are normal, because the members are not
@@ -194,8 +194,8 @@ fn notices(members: &[Member]) -> Vec<Finding> {
         if member.lacks_client_port() && !no_client_can_connect(members) {
             say(Subject::Service, "has no client port");
         }
-        for notice in info.notices.iter().filter(|notice| !endangers_restart(notice)) {
-            say(Subject::of_warning(notice), notice);
+        for notice in info.notices.iter().filter(|notice| !info.kind_of(notice).endangers_restart()) {
+            say(info.kind_of(notice).into(), notice);
         }
     }
     for sentence in differing_settings(members).into_iter().chain(unchecked_trust(members)) {
@@ -359,9 +359,9 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<Finding> {
     if info.draining {
         say(Subject::Service, Warning, "is draining; `zkd member drain` says whether it may be stopped");
     }
-    let dangers = info.notices.iter().filter(|notice| endangers_restart(notice));
+    let dangers = info.notices.iter().filter(|notice| info.kind_of(notice).endangers_restart());
     for warning in info.warnings.iter().chain(dangers) {
-        say(Subject::of_warning(warning), Warning, warning);
+        say(info.kind_of(warning).into(), Warning, warning);
     }
     if info.disk_full && !info.lacks_inodes {
         say(Subject::Disk, Failure, "has no space left on its disk");
@@ -621,7 +621,7 @@ mod tests {
         ] {
             let text = notice.text(|_| false);
             let mut members = ensemble(["follower", "leader", "follower"]);
-            members[0].info.as_mut().unwrap().notices.insert(text.clone());
+            members[0].info.as_mut().unwrap().note(&notice);
             let verdict = judge_named(&members, &[]);
             assert_eq!((verdict.level, verdict.text.matches(&text).count()), (level, 1), "{}", verdict.text);
         }
