@@ -79,10 +79,10 @@ impl NoService {
         }
     }
 
-    /// Why the last role ended, if it ended recently.
-    fn just_ended(&self, now: Now) -> Option<&str> {
+    /// Why the last role ended, if it ended less than `time` ago.
+    fn ended_within(&self, now: Now, time: Millis) -> Option<&str> {
         let ended = self.ended.as_ref()?;
-        if now.instant < ended.at + ANSWER_TIMEOUT { Some(&ended.reason) } else { None }
+        if now.instant < ended.at + time { Some(&ended.reason) } else { None }
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
@@ -122,14 +122,19 @@ impl QuorumPeer {
         match &self.role {
             _ if peer.disk_full => "the disk of dataDir or dataLogDir is full; free some space on it".to_owned(),
             Role::Looking { .. } => {
-                let just_ended = self.no_service.just_ended(now);
+                let just_ended = self.no_service.ended_within(now, ANSWER_TIMEOUT);
                 let silent = election.silent(peer.membership());
-                // An old refusal would hide that the quorum has been lost since.
-                let is_current = just_ended.is_some() || peer.quorums().is_quorum(|sid| !silent.contains(&sid));
+                let own_reason = why_this_server_waits(peer, election);
+                // An old refusal would hide that the quorum has been lost since, or that its leader has given way.
+                let has_quorum = peer.quorums().is_quorum(|sid| !silent.contains(&sid));
+                let next_attempt = peer.avoid_time() + ANSWER_TIMEOUT;
+                let has_given_way = self.no_service.ended_within(now, next_attempt).is_none();
+                let is_outdated = !has_quorum || (has_given_way && own_reason.is_some());
                 match (refusal, just_ended) {
-                    (Some(refusal), _) if is_current => refusal.clone(),
-                    (_, Some(ended)) => format!("a new leader election has started: {ended}"),
-                    (_, None) => why_no_leader(peer, election),
+                    (Some(refusal), Some(_)) => refusal.clone(),
+                    (Some(refusal), None) if !is_outdated => refusal.clone(),
+                    (None, Some(ended)) => format!("a new leader election has started: {ended}"),
+                    (_, None) => own_reason.unwrap_or_else(|| why_no_leader(peer, election)),
                 }
             }
             Role::Leading(leading) => why_no_followers(peer, leading),
@@ -157,53 +162,50 @@ impl QuorumPeer {
     }
 }
 
-fn why_no_leader(peer: &PeerState, election: &Election) -> String {
+/// What keeps this server from electing a leader, whatever the others do.
+fn why_this_server_waits(peer: &PeerState, election: &Election) -> Option<String> {
     // An empty server would wait in vain for a leader that its entries do not lead to.
     if peer.log.last <= Zxid::ZERO
         && let Some(reason) = peer.why_told_members_are_unheeded()
     {
-        return reason;
+        return Some(reason);
     }
-    match peer.provenance.state {
+    let reason = match peer.provenance.state {
         HistoryState::Lost if peer.is_repairing() => {
-            return "the database here is damaged, so this server does not vote until a leader has sent it a new one; that needs \
-                    a quorum of other members with intact files"
-                .to_owned();
+            "the database here is damaged, so this server does not vote until a leader has sent it a new one; that needs \
+             a quorum of other members with intact files"
         }
         HistoryState::Lost if peer.log.last == Zxid(-1) && peer.epochs.accepted < 0 => {
-            return "this server is empty, and waits to join the existing ensemble; it does not vote until a leader \
-                has sent it the database. If a majority has lost its data, see `zkd recover`; to start a new \
-                ensemble, create an empty file `initialize` in dataDir and restart"
-                .to_owned();
+            "this server is empty, and waits to join the existing ensemble; it does not vote until a leader \
+             has sent it the database. If a majority has lost its data, see `zkd recover`; to start a new \
+             ensemble, create an empty file `initialize` in dataDir and restart"
         }
         HistoryState::Lost if peer.log.last == Zxid(-1) => {
-            return "logged transactions are missing here, so this server does not vote until a leader has sent it the database; \
-                    if the other members cannot elect a leader, restore the files, or accept the loss by creating an empty \
-                    file `initialize` in dataDir and restarting"
-                .to_owned();
+            "logged transactions are missing here, so this server does not vote until a leader has sent it the database; \
+             if the other members cannot elect a leader, restore the files, or accept the loss by creating an empty \
+             file `initialize` in dataDir and restarting"
         }
-        HistoryState::Lost if let Some(reason) = peer.members.mismatch => return reason.to_owned(),
+        HistoryState::Lost if let Some(reason) = peer.members.mismatch => reason,
         HistoryState::Lost => {
-            return format!(
+            return Some(format!(
                 "{} is damaged, so this server does not vote until a leader has sent it the database; if the other members \
                  cannot elect a leader and all have the same server.N entries, remove that file and restart",
                 EnsembleRecord::FILE
-            );
+            ));
         }
         HistoryState::Replaceable => {
-            return "another member has data that this server lacks, so this server waits for that member to lead; to continue \
-                    with the empty database instead, stop that member and restart this server"
-                .to_owned();
+            "another member has data that this server lacks, so this server waits for that member to lead; to continue \
+             with the empty database instead, stop that member and restart this server"
         }
         HistoryState::Known if election.awaits_call() => {
-            return "this server is empty, and waits briefly for an existing ensemble before it starts a new one"
-                .to_owned();
+            "this server is empty, and waits briefly for an existing ensemble before it starts a new one"
         }
-        HistoryState::Known => {}
-    }
-    if let Some(reason) = peer.why_members_are_in_doubt() {
-        return reason;
-    }
+        HistoryState::Known => return peer.why_members_are_in_doubt(),
+    };
+    Some(reason.to_owned())
+}
+
+fn why_no_leader(peer: &PeerState, election: &Election) -> String {
     let quorums = peer.quorums();
     let silent = election.silent(peer.membership());
     if quorums.is_quorum(|sid| !silent.contains(&sid)) {
