@@ -38,7 +38,7 @@ struct Joiner {
     leader: usize,
     epoch: Epoch,
     boot: u32,
-    /// The servers that have told it of that leader.
+    /// The servers whose last notification has told it of that leader.
     witnesses: BTreeSet<Sid>,
     /// When it has to serve; `None` until it has reached the leader.
     deadline: Option<Us>,
@@ -55,7 +55,14 @@ impl World {
         let Input::Notified(from, notification, _) = input else { return };
         let Some((epoch, leader)) = self.invariants.leaders.newest() else { return };
         let names_leader = notification.state != PeerState::Looking && notification.vote.leader == sid(leader).0;
-        if self.phase != Phase::Calm || !names_leader || self.is_apache(node) {
+        if self.phase != Phase::Calm || self.is_apache(node) {
+            return;
+        }
+        if !names_leader {
+            // Only a server's last notification counts towards a quorum.
+            if let Some(joiner) = self.rejoining.joiners.get_mut(&node) {
+                joiner.witnesses.remove(from);
+            }
             return;
         }
         let known = self.rejoining.joiners.remove(&node).filter(|joiner| self.is_waiting(node, joiner));
