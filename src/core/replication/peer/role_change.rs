@@ -206,7 +206,7 @@ impl QuorumPeer {
     pub(super) fn check_support(&self, now: Now) -> Outcome {
         match (&self.role, &self.election) {
             (Role::Leading(leader), Some(election)) => leader.check_support(&self.state, now, election),
-            (Role::Following(learner), Some(election)) => learner.check_support(election),
+            (Role::Following(learner), Some(election)) => learner.check_support(&self.state, election),
             (_, _) => Ok(()),
         }
     }

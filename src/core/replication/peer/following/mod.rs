@@ -300,7 +300,7 @@ impl Learner {
 
     /// Ends the role if the leader has not admitted this server yet, and no longer means to lead (rule E7 of
     /// docs/internals/replication.md).
-    pub(super) fn check_support(&self, election: &Election) -> Outcome {
+    pub(super) fn check_support(&self, peer: &PeerState, election: &Election) -> Outcome {
         let is_waiting = matches!(self.phase, LearnerPhase::Connecting | LearnerPhase::AwaitingEpoch);
         let has_withdrawn = match election.support_of(self.leader) {
             Support::Present => false,
@@ -310,6 +310,11 @@ impl Learner {
         };
         if is_waiting && has_withdrawn {
             return Err(Leave::because(format!("server {} was elected but is not leading", self.leader.0)));
+        }
+        if is_waiting && let Some(later) = election.later_leader() {
+            // Otherwise it might follow the same server again, if that one responds first.
+            let reason = format!("server {} leads in a later epoch", later.0);
+            return Err(Leave::avoiding(self.leader, peer.avoid_time(), &reason));
         }
         Ok(())
     }

@@ -31,6 +31,8 @@ pub(super) struct Decision {
     /// Whether the last leader has named this one. After a reconfiguration Apache servers close all election connections, so
     /// the end of one means that the server is gone only if it is a successor with heartbeats.
     is_handed_over: bool,
+    /// A voter that has said that it leads, with a later epoch than this leader's.
+    pub(super) later_leader: Option<Sid>,
     /// The last vote of each server that was answered, and when.
     answered: BTreeMap<Sid, (Vote, Instant)>,
 }
@@ -43,6 +45,7 @@ impl Decision {
             supporters: supporters.collect(),
             disconnected: BTreeSet::new(),
             is_handed_over: false,
+            later_leader: None,
             answered: BTreeMap::new(),
         }
     }
@@ -78,6 +81,15 @@ impl Decision {
             self.supporters.remove(&from);
         }
         self.must_answer(now, from, heard, config)
+    }
+
+    /// Notes it if a notification from a voter shows that the ensemble has gone on without this leader.
+    pub(super) fn note_later_leader(&mut self, from: Sid, heard: &Notification) {
+        let is_other_leader = heard.state == PeerState::Leading && from.0 != self.vote.leader;
+        // The notifications of a leader that has handed over may still be on their way.
+        if is_other_leader && heard.vote.epoch > self.vote.epoch && !self.is_handed_over {
+            self.later_leader = Some(from);
+        }
     }
 
     /// Whether a notification asks who leads.

@@ -212,6 +212,9 @@ impl Election {
         match &mut self.phase {
             Phase::Looking(search) => search.receive(now, from, heard, self.context.config),
             Phase::Decided(decision) => {
+                if membership.is_voter(from) {
+                    decision.note_later_leader(from, heard);
+                }
                 if decision.receive(now, from, heard, self.context.config) {
                     self.context.send([from], decision.state, decision.vote, membership);
                 }
@@ -280,6 +283,15 @@ impl Election {
         match &self.phase {
             Phase::Decided(decision) => decision.support_of(sid),
             Phase::Paused { .. } | Phase::Looking(_) => Support::Absent,
+        }
+    }
+
+    /// A voter that leads in a later epoch than that of the server that this one has settled on (E7).
+    #[must_use]
+    pub const fn later_leader(&self) -> Option<Sid> {
+        match &self.phase {
+            Phase::Decided(decision) => decision.later_leader,
+            Phase::Paused { .. } | Phase::Looking(_) => None,
         }
     }
 
