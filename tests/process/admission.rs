@@ -338,6 +338,27 @@ fn expired_certificates_between_members_are_not_healthy_and_stop_a_drain() {
 }
 
 #[test]
+fn a_member_that_cannot_be_asked_for_its_expired_certificate_is_no_spare() {
+    let site = Site::start("");
+    site.wait_until_healthy();
+    let overview: Value = serde_json::from_str(&site.succeed("status --json")).expect("JSON");
+    let members = overview["members"].as_array().expect("members");
+    let follower = members.iter().find(|member| member["role"] == "follower").expect("a follower");
+    let id = u8::try_from(follower["id"].as_u64().expect("an id")).expect("a small id");
+    let renew = || site.install(&format!("cert renew {} --valid-for 5s", site.host(id).name()));
+    renew();
+    let refused = eventually("the command refuses that certificate", || {
+        let output = site.run_as("admin", "status");
+        // On a busy machine, it can expire before the server has loaded it.
+        if said(&output).contains("does not use its new certificate") {
+            renew();
+        }
+        Some(output).filter(|output| said(output).contains("its certificate is not acceptable"))
+    });
+    assert_eq!(refused.status.code(), Some(4), "{}", said(&refused));
+}
+
+#[test]
 fn a_file_that_a_restart_could_not_use_is_named_without_a_reload() {
     let authority = Authority::new();
     let mut servers = [Server::with_quorum_tls(&authority)];

@@ -67,7 +67,8 @@ impl Remote {
             }
             let reasons: Vec<_> =
                 by_reason.iter().map(|(why, places)| format!("{}: {why}", places.join(", "))).collect();
-            let is_absent = overview.members.iter().all(|member| member.absence != Absence::NotAsked);
+            let may_run = |absence| matches!(absence, Absence::NotAsked | Absence::BadCertificate);
+            let is_absent = overview.members.iter().all(|member| !may_run(member.absence));
             let advice = if is_absent { "; name a running member with --server" } else { "" };
             bail!("no server answers ({}){advice}", reasons.join("; "));
         }

@@ -97,7 +97,7 @@ fn row(member: &Member) -> [String; 10] {
     let Some(info) = &member.info else {
         let role = match member.absence {
             Absence::Down | Absence::Silent => "no answer",
-            Absence::NotAsked => "unknown",
+            Absence::NotAsked | Absence::BadCertificate => "unknown",
             Absence::WrongId => "wrong myid",
         };
         return [id, member.address.clone(), role.to_owned(), none(), none(), none(), none(), none(), none(), none()];

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use zkd_core::replication::peer::Mode;
-use zkd_io::security::tls::{Stream, explain_for_user, is_not_tls, is_refusal, is_tls_error};
+use zkd_io::security::tls::{Stream, certificate_fault, explain_for_user, is_not_tls, is_refusal, is_tls_error};
 use zkd_io::sockets::resolve::locate;
 
 use super::{Endpoint, MemberInfo, Route};
@@ -49,6 +49,9 @@ pub enum NoResponse {
     /// The server has rejected this client's certificate, or demands one.
     #[error("{0}")]
     RejectsCertificate(String),
+    /// This client has refused the server's certificate.
+    #[error("{0}")]
+    BadCertificate(String),
     /// The response is from another member than the one that was meant.
     #[error("server {0} is at its address")]
     OtherServer(i64),
@@ -67,6 +70,8 @@ impl NoResponse {
             Self::NotTls
         } else if is_refusal(error) {
             Self::RejectsCertificate(explain_for_user(error))
+        } else if certificate_fault(error).is_some() {
+            Self::BadCertificate(explain_for_user(error))
         } else if is_tls_error(error) || error.kind() == ErrorKind::PermissionDenied {
             Self::Other(explain_for_user(error))
         } else {

@@ -404,6 +404,7 @@ async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> M
         Err(why @ (NoResponse::Refused | NoResponse::Loading)) => (Some(why.to_string()), Absence::Down),
         Err(why @ (NoResponse::Late(_) | NoResponse::Unreachable(_))) => (Some(why.to_string()), Absence::Silent),
         Err(why @ NoResponse::WrongId(_)) => (Some(why.to_string()), Absence::WrongId),
+        Err(why @ NoResponse::BadCertificate(_)) => (Some(why.to_string()), Absence::BadCertificate),
         Err(why) => (Some(why.to_string()), Absence::NotAsked),
     };
     let (info, client, admin) = answer.map_or((None, None, None), |one| (Some(one.info), one.client, one.admin));

@@ -195,6 +195,8 @@ pub enum Absence {
     Silent,
     /// Nothing: its address is unknown, or the settings for TLS do not fit.
     NotAsked,
+    /// It runs, with a certificate that is refused here. Other members may refuse it too.
+    BadCertificate,
     /// A server runs there, but with the `myid` of another member.
     WrongId,
 }

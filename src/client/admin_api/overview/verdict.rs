@@ -6,6 +6,7 @@ use zkd_core::operations::health::failures_tolerated;
 use zkd_core::replication::peer::Mode;
 use zkd_core::replication::zab::Ensemble;
 use zkd_core::wire::ids::Sid;
+use zkd_io::security::tls::QuorumCredentials;
 
 use super::distrust::unchecked_trust;
 use super::enforcement::silent_gaps;
@@ -294,7 +295,7 @@ fn without_leader(members: &[Member], is_complete: bool) -> (Level, &'static str
 /// Whether a member that could not be asked follows the leader.
 fn follows_unasked(member: &Member, leader: &MemberInfo) -> bool {
     member.info.is_none()
-        && member.absence == Absence::NotAsked
+        && matches!(member.absence, Absence::NotAsked | Absence::BadCertificate)
         && member.id.is_some_and(|id| leader.quorum.contains(&id))
 }
 
@@ -310,7 +311,12 @@ pub(super) fn is_refused(info: &MemberInfo, members: &[Member]) -> bool {
 fn survives(leader: &MemberInfo, members: &[Member]) -> bool {
     // A failure can cause an election, after which all members have to reconnect.
     let could_rejoin = |info: &MemberInfo| info.state().works() && !is_refused(info, members);
-    let works = |member: &Member| member.info.as_ref().is_some_and(could_rejoin) || follows_unasked(member, leader);
+    let members_use_tls = leader.quorum_credentials.as_ref().is_some_and(QuorumCredentials::calls_with_tls);
+    let works = |member: &Member| match &member.info {
+        Some(info) => could_rejoin(info),
+        None if member.absence == Absence::BadCertificate && members_use_tls => false,
+        None => follows_unasked(member, leader),
+    };
     let is_there = |id: &i64| members.iter().any(|member| member.id == Some(*id) && works(member));
     if !leader.quorum.is_empty() && leader.quorum.iter().all(is_there) {
         return leader.survives_failure;
@@ -327,7 +333,7 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<Finding> {
             _ if leader.is_some_and(|leader| follows_unasked(member, leader)) => {
                 (Warning, format!("follows the leader, but cannot be asked from here ({why})"))
             }
-            Absence::NotAsked => (Warning, format!("cannot be asked from here ({why})")),
+            Absence::NotAsked | Absence::BadCertificate => (Warning, format!("cannot be asked from here ({why})")),
             Absence::Down | Absence::Silent => (Failure, format!("does not answer ({why})")),
             Absence::WrongId => (Failure, why.to_owned()),
         };
@@ -556,6 +562,10 @@ mod tests {
         let verdict = judge(&members, true);
         assert_eq!(verdict.level, Level::Degraded);
         assert!(verdict.text.starts_with("Server 3 follows the leader, but cannot be asked"), "{}", verdict.text);
+
+        // Without TLS between servers, its certificate matters only to clients.
+        members[2].absence = Absence::BadCertificate;
+        assert_eq!(judge(&members, true), verdict);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 pub(super) use zkd_client::admin_api::overview::server_names;
-use zkd_client::admin_api::overview::{Member, Overview};
+use zkd_client::admin_api::overview::{Absence, Member, Overview};
 use zkd_core::operations::health::{Liveness, failures_tolerated};
 use zkd_core::replication::peer::Mode;
 use zkd_core::replication::zab::{Ensemble, Membership};
@@ -54,6 +54,9 @@ pub(super) fn objection(view: &ServerView, overview: &Overview) -> Option<String
         Some(info) => {
             let trouble = info.state().troubles().next().map(|trouble| trouble.to_string());
             Some(format!("server {id} {}", trouble.as_ref().or_else(|| info.why_refused())?))
+        }
+        None if member.absence == Absence::BadCertificate => {
+            Some(format!("server {id} has a certificate that is refused"))
         }
         None => Some(format!("server {id} does not answer")),
     };

@@ -81,6 +81,6 @@ fn state(member: Option<&Member>, is_following: bool) -> &str {
         Some((None, Absence::Silent)) => "not responding",
         _ if is_following => "connected",
         Some((None, Absence::Down)) => "down",
-        Some((None, Absence::NotAsked | Absence::WrongId)) | None => "unknown",
+        Some((None, Absence::NotAsked | Absence::BadCertificate | Absence::WrongId)) | None => "unknown",
     }
 }
