@@ -121,7 +121,7 @@ impl Warning {
                 format!("has a damaged database ({reason}), and does not vote until a leader has replaced it")
             }
             Self::JustRepaired { reason } => {
-                format!("has just replaced a damaged database with the leader's ({reason})")
+                format!("has just replaced a damaged database with the leader's ({reason}); this warning lasts ten minutes")
             }
             Self::Outvoted => "has a tree that differs from that of a quorum, and does not repair itself".into(),
             Self::DigestDiffers => {

@@ -122,9 +122,8 @@ fn revoke_former_member(directory: &Path, args: &RevokeArgs) -> anyhow::Result<E
         [(member, valid_from)] => {
             revoked.until = valid_from - 1;
             format!(
-                "the certificates of {id} that are valid from before {}. {member} is a member and has this identity, so its \
-                 certificate stays valid; if that is the host to lock out, remove or replace it first, and repeat this. If the former member's certificate is \
-                 newer, it stays valid too: renew this member's, and repeat this",
+                "the certificates of {id} that are valid from before {}. The certificate that {member} uses now \
+                 stays valid, and so does any newer one. To revoke those too, first renew or replace that member, and repeat this",
                 Timestamp::from_second(*valid_from)?
             )
         }

@@ -80,9 +80,9 @@ impl Advisor {
         let snapshots = self.data.join("version-2");
         let logs = self.logs.join("version-2");
         format!(
-            "restore the files from a backup; or, if the other members have a leader, move all snapshot.* out of {} and all log.* \
-             out of {} to a safe place, and start once with db.autocreate=false: then this server copies everything from the \
-             leader, and does not vote until it has finished",
+            "if the other members have a leader, stop this server, move all snapshot.* out of {} and all log.* out of {} to a safe \
+             place, and start once with db.autocreate=false: then this server copies everything from the leader, and does not vote \
+             until it has finished. Otherwise restore the files from a backup",
             snapshots.display(),
             logs.display()
         )
