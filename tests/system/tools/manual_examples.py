@@ -222,7 +222,9 @@ def stolen_keys(record: Record, lab: Lab) -> None:
     desk.sh("cp zkd-ensemble/zk2/server.pem old.pem")
     lose_disks(lab, "zk2")
     wait_until(lambda: "Writable" in desk.sh("zkd status || true"), "the other members should have a leader")
-    run_steps(desk, heading, 4, 5)
+    run_steps(desk, heading, 4)
+    desk.run("certificates.md: Reinstall a host")
+    desk.sh("zkd status --wait 60 --only-members")
     assert not is_admitted(desk, "old.pem")
 
     client = connect_client(desk, "zk1:2181,zk2:2181,zk3:2181", "create -e /owned")
