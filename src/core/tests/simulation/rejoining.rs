@@ -32,6 +32,8 @@ pub(crate) struct Rejoining {
     joiners: BTreeMap<usize, Joiner>,
     /// The processes that were running when the faults ended.
     old_boots: Vec<u32>,
+    /// The members that have met an old connection of their own at a leader. They may avoid it even in its next epoch.
+    delayed: BTreeSet<usize>,
 }
 
 struct Joiner {
@@ -70,7 +72,10 @@ impl World {
         let mut joiner = known.unwrap_or(Joiner { leader, epoch, boot, witnesses: BTreeSet::new(), deadline: None });
         joiner.witnesses.insert(*from);
         if joiner.deadline.is_none() && self.has_reached_leader(&joiner) {
-            joiner.deadline = Some(self.now.max(self.stalls_until) + self.rejoining_bound(node, leader));
+            if self.has_old_connection(node, leader) {
+                self.rejoining.delayed.insert(node);
+            }
+            joiner.deadline = Some(self.now.max(self.stalls_until) + self.rejoining_bound(node));
         }
         if self.is_waiting(node, &joiner) {
             self.rejoining.joiners.insert(node, joiner);
@@ -107,15 +112,11 @@ impl World {
         self.rejoining.joiners = joiners;
     }
 
-    fn rejoining_bound(&self, node: usize, leader: usize) -> Us {
+    fn rejoining_bound(&self, node: usize) -> Us {
         let plan = &self.plan;
         let round_trip = plan.distance.longest_round_trip() + 4 * plan.latency;
         let round_trips = CONNECTIONS * (ROUND_TRIPS_PER_CONNECTION + plan.distance.handshake_round_trips);
-        round_trips * round_trip
-            + FLUSHES * plan.flush
-            + TRANSFER
-            + self.configured_waits(node)
-            + self.aftermath(node, leader)
+        round_trips * round_trip + FLUSHES * plan.flush + TRANSFER + self.configured_waits(node) + self.aftermath(node)
     }
 
     /// The time for which settings make a member wait, although the leader works.
@@ -136,18 +137,23 @@ impl World {
         time
     }
 
-    /// The timeouts that a fault may have left running. A member that was simply restarted has none.
-    fn aftermath(&self, node: usize, leader: usize) -> Us {
+    /// Whether the leader has not noticed yet that an earlier connection of this member has ended.
+    fn has_old_connection(&self, node: usize, leader: usize) -> bool {
         let is_forgotten = |(conn, end): &(usize, usize)| {
             let conn = &self.network.conns[*conn];
             let is_quorum = matches!(conn.kind, ConnectionKind::Quorum(..));
             is_quorum && *end == LEADER_END && conn.ends[LEARNER_END].node == node && !conn.ends[LEARNER_END].open
         };
-        let has_old_connection = self.network.ends_of(leader, self.boot_of(leader)).iter().any(is_forgotten);
+        self.network.ends_of(leader, self.boot_of(leader)).iter().any(is_forgotten)
+    }
+
+    /// The timeouts that a fault may have left running. A member that was simply restarted has none.
+    fn aftermath(&self, node: usize) -> Us {
+        let had_old_connection = self.rejoining.delayed.contains(&node);
         let has_old_process = self.rejoining.old_boots[node] == self.boot_of(node);
         // A leader that gives up notifies only the members (E7). Any other server learns it when its attempt to join fails.
         let is_member = self.invariants.members.in_force.server(sid(node)).is_some();
-        if !has_old_connection && !has_old_process && is_member {
+        if !had_old_connection && !has_old_process && is_member {
             return 0;
         }
         let plan = &self.plan;
