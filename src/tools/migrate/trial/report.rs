@@ -66,6 +66,8 @@ impl TrialProgress {
         let last = database.last_zxid();
         let digests_wrong = digests.mismatches;
         let tree = match database.tree_verdict() {
+            // A wrong znode may have been deleted since, so that the last digest fits again.
+            _ if digests_wrong > 0 => TreeState::Differs,
             TreeVerdict::Differs => TreeState::Differs,
             TreeVerdict::Matches | TreeVerdict::Excused if digests.matches > 0 => TreeState::Verified,
             TreeVerdict::Matches | TreeVerdict::Excused | TreeVerdict::Unverified => TreeState::Unverified,
