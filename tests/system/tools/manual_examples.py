@@ -182,6 +182,15 @@ def assert_keeps_session(client: "subprocess.Popen[str]", path: str) -> None:
     assert "ephemeralOwner" in output, output
 
 
+def replace_secrets(reader: Reader, client: "subprocess.Popen[str]") -> None:
+    """Between the two steps, the manual waits for as long as a client can take to reconnect. This waits until it has."""
+    assert client.stdin and client.stdout
+    run_steps(reader, "Replace the secrets", 1)
+    print("ls /", file=client.stdin, flush=True)
+    assert "owned" in client.stdout.readline()
+    run_steps(reader, "Replace the secrets", 2)
+
+
 def assert_all_restarted(lab: Lab) -> None:
     """A loop that stops at a failure exits with status 0, so this looks for what it does on its last host."""
     assert "superDigest" not in lab["zk3"].sh("cat " + CONFIG)
@@ -195,7 +204,7 @@ def lost_directory(record: Record, lab: Lab) -> None:
     assert all(is_admitted(desk, certificate) for certificate in old_operators)
     client = connect_client(desk, "zk1:2181,zk2:2181,zk3:2181", "create -e /owned")
     run_steps(desk, heading, 5)
-    run_steps(desk, "Replace the secrets", 1, 2)
+    replace_secrets(desk, client)
     assert_all_restarted(lab)
     assert not any(is_admitted(desk, certificate) for certificate in old_operators)
     assert is_admitted(desk, "zkd-ensemble/clients/kafka/client.pem", "export /app")
@@ -228,7 +237,7 @@ def stolen_keys(record: Record, lab: Lab) -> None:
     assert not is_admitted(desk, "old.pem")
 
     client = connect_client(desk, "zk1:2181,zk2:2181,zk3:2181", "create -e /owned")
-    run_steps(desk, "Replace the secrets", 1, 2)
+    replace_secrets(desk, client)
     assert_all_restarted(lab)
     assert_keeps_session(client, "/owned")
 
