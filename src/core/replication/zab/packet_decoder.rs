@@ -43,9 +43,17 @@ impl FromLearnerDecoder {
     /// # Errors
     /// See [`StreamError`]: close the connection.
     pub fn take(&mut self, buffer: &mut BytesMut, packets: &mut Vec<Packet>) -> Result<(), StreamError> {
-        let bytes_max = if self.has_packet { RECORD_BYTES_MAX } else { BODY_BYTES_MAX_DEFAULT };
-        take_packets(buffer, Recipient::Leader, bytes_max, |packet| {
-            self.has_packet = true;
+        if !self.has_packet {
+            take_packets(buffer, Recipient::Leader, BODY_BYTES_MAX_DEFAULT, |packet| {
+                self.has_packet = true;
+                packets.push(packet);
+                false
+            })?;
+        }
+        if !self.has_packet {
+            return Ok(());
+        }
+        take_packets(buffer, Recipient::Leader, RECORD_BYTES_MAX, |packet| {
             packets.push(packet);
             true
         })
@@ -213,6 +221,10 @@ mod tests {
             head.extend_from_slice(&(length as u32).to_be_bytes());
             BytesMut::from(&head[..])
         };
+        let mut in_one_read = BytesMut::from(&Packet::Ack(Zxid(1)).to_bytes()[..]);
+        in_one_read.extend_from_slice(&announce(BODY_BYTES_MAX_DEFAULT + 1));
+        assert!(FromLearnerDecoder::default().take(&mut in_one_read, &mut Vec::new()).is_ok());
+
         let introduced = || {
             let mut decoder = FromLearnerDecoder::default();
             decoder.take(&mut BytesMut::from(&Packet::Ack(Zxid(1)).to_bytes()[..]), &mut Vec::new()).expect("a packet");
