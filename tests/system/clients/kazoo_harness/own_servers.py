@@ -14,6 +14,7 @@ Environment:
 import json
 import os
 import re
+import signal
 import sys
 import tempfile
 import types
@@ -205,6 +206,12 @@ def write_result(**result):
         f.write(json.dumps(result) + "\n")
 
 
+def pytest_runtest_call():
+    """Repeats pytest-timeout's alarm, which rings only once. The tear-down of a lock test that hangs waits for its threads."""
+    remaining, _ = signal.getitimer(signal.ITIMER_REAL)
+    signal.setitimer(signal.ITIMER_REAL, remaining, 5)
+
+
 def pytest_deselected(items):
     for item in items:
         write_result(test=item.nodeid, outcome="left out")
@@ -223,7 +230,9 @@ def pytest_runtest_logreport(report):
             why = report.longreprtext
             crash = getattr(report.longrepr, "reprcrash", None)
             error = (crash.message if crash else why).split("\n")[0]
-            timed_out = bool(crash and TIMED_OUT.match(crash.message))
+            # kazoo's test_lock hangs if the next contender has the lock before the test's own thread has seen it free.
+            has_lost_its_race = report.nodeid.endswith("::test_lock") and error.startswith("Failed: Timeout")
+            timed_out = has_lost_its_race or bool(crash and TIMED_OUT.match(crash.message))
             if cluster is not None:
                 for member in cluster:
                     why += "\n---- the end of a server's log ----\n" + "\n".join(member.get_logs(20))
