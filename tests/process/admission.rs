@@ -338,7 +338,7 @@ fn expired_certificates_between_members_are_not_healthy_and_stop_a_drain() {
 }
 
 #[test]
-fn a_member_that_cannot_be_asked_for_its_expired_certificate_is_no_spare() {
+fn status_does_not_rely_on_a_member_whose_certificate_it_refuses() {
     let site = Site::start("");
     site.wait_until_healthy();
     let overview: Value = serde_json::from_str(&site.succeed("status --json")).expect("JSON");
@@ -355,7 +355,9 @@ fn a_member_that_cannot_be_asked_for_its_expired_certificate_is_no_spare() {
         }
         Some(output).filter(|output| said(output).contains("its certificate is not acceptable"))
     });
-    assert_eq!(refused.status.code(), Some(4), "{}", said(&refused));
+    let text = said(&refused);
+    assert_eq!(refused.status.code(), Some(4), "{text}");
+    assert!(text.contains("may lose the quorum"), "{text}");
 }
 
 #[test]

@@ -133,9 +133,13 @@ fn assess(members: &[Member], is_complete: bool) -> Assessment {
                 "Healthy: all members are up. There is only one voter, so its failure would stop the service.",
             )
         }
-        (None, Some(leader)) if !survives(leader, members) => {
+        (None, Some(leader)) if !survives(leader, members, |member| follows_unasked(member, leader)) => {
             (Level::AtRisk, "Writable, but one more failure would lose the quorum.")
         }
+        (None, Some(leader)) if !survives(leader, members, |member| follows_without_doubt(member, leader)) => (
+            Level::AtRisk,
+            "Writable, but one more failure may lose the quorum, if the members refuse that certificate too.",
+        ),
         (None, Some(_)) if problems.is_empty() => (Level::Healthy, "Healthy: all members are up."),
         (None, Some(_)) => (Level::Degraded, "Writable, and the ensemble can tolerate one more failure."),
     };
@@ -299,6 +303,13 @@ fn follows_unasked(member: &Member, leader: &MemberInfo) -> bool {
         && member.id.is_some_and(|id| leader.quorum.contains(&id))
 }
 
+/// Whether a member that could not be asked follows the leader, and nothing suggests that the other members would refuse it.
+fn follows_without_doubt(member: &Member, leader: &MemberInfo) -> bool {
+    let members_use_tls = leader.quorum_credentials.as_ref().is_some_and(QuorumCredentials::calls_with_tls);
+    let may_be_refused = members_use_tls && member.absence == Absence::BadCertificate;
+    follows_unasked(member, leader) && !may_be_refused
+}
+
 /// Whether a new connection between this member and the others would fail for a certificate.
 pub(super) fn is_refused(info: &MemberInfo, members: &[Member]) -> bool {
     // Members go on accepting a revoked certificate that all of them have.
@@ -308,14 +319,14 @@ pub(super) fn is_refused(info: &MemberInfo, members: &[Member]) -> bool {
 
 /// Whether writes continue after the failure of any one member. Only the leader knows all configurations that it requires. But for
 /// a moment it still counts a member that has stopped responding, and Apache's leaders report nothing.
-fn survives(leader: &MemberInfo, members: &[Member]) -> bool {
+///
+/// `counts_unasked` decides for the members that have not answered.
+fn survives(leader: &MemberInfo, members: &[Member], counts_unasked: impl Fn(&Member) -> bool) -> bool {
     // A failure can cause an election, after which all members have to reconnect.
     let could_rejoin = |info: &MemberInfo| info.state().works() && !is_refused(info, members);
-    let members_use_tls = leader.quorum_credentials.as_ref().is_some_and(QuorumCredentials::calls_with_tls);
     let works = |member: &Member| match &member.info {
         Some(info) => could_rejoin(info),
-        None if member.absence == Absence::BadCertificate && members_use_tls => false,
-        None => follows_unasked(member, leader),
+        None => counts_unasked(member),
     };
     let is_there = |id: &i64| members.iter().any(|member| member.id == Some(*id) && works(member));
     if !leader.quorum.is_empty() && leader.quorum.iter().all(is_there) {
@@ -635,6 +646,13 @@ mod tests {
             let verdict = judge_named(&members, &[]);
             assert_eq!((verdict.level, verdict.text.matches(&text).count()), (level, 1), "{}", verdict.text);
         }
+    }
+
+    #[test]
+    fn the_reported_kind_of_a_notice_decides_and_not_its_text() {
+        let response = r#"{"notices": ["is worded anew"], "warning_kinds": {"is worded anew": "cannot-reconnect"}}"#;
+        let info: MemberInfo = serde_json::from_str(response).unwrap();
+        assert_eq!(info.why_refused().map(String::as_str), Some("is worded anew"));
     }
 
     #[test]

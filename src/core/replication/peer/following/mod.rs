@@ -298,8 +298,8 @@ impl Learner {
         Err(Leave::for_a_while(&format!("cannot read what server {} sends: {reason}", self.leader.0), PAUSE))
     }
 
-    /// Ends the role if the leader has not admitted this server yet, and no longer means to lead (rule E7 of
-    /// docs/internals/replication.md).
+    /// Ends the role if the leader has not admitted this server yet, and no longer means to lead, or if another voter leads in a
+    /// later epoch (rule E7 of docs/internals/replication.md).
     pub(super) fn check_support(&self, peer: &PeerState, election: &Election) -> Outcome {
         let is_waiting = matches!(self.phase, LearnerPhase::Connecting | LearnerPhase::AwaitingEpoch);
         let has_withdrawn = match election.support_of(self.leader) {
@@ -312,7 +312,7 @@ impl Learner {
             return Err(Leave::because(format!("server {} was elected but is not leading", self.leader.0)));
         }
         if is_waiting && let Some(later) = election.later_leader() {
-            // Otherwise it might follow the same server again, if that one responds first.
+            // The elected server is avoided, because it might be the first to respond in the next election, too.
             let reason = format!("server {} leads in a later epoch", later.0);
             return Err(Leave::avoiding(self.leader, peer.avoid_time(), &reason));
         }

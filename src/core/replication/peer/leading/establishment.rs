@@ -32,13 +32,13 @@ pub(super) struct Discovery {
 }
 
 impl Discovery {
-    /// The new epoch has to be above the newest that was promised, and above the epoch of the active members: the next members have
-    /// the zxid of a txn as their version, which has to be newer.
+    /// The new epoch has to be above the newest that was promised to another server, and above the epoch of the active members: the
+    /// next members have the zxid of a txn as their version, which has to be newer.
     pub(super) fn begin(peer: &PeerState, until: Instant) -> Self {
         let version = Zxid(peer.membership().newest_version());
         let accepted = peer.epochs.accepted;
-        // A promise to itself can serve for another attempt. Otherwise each one would raise it, and an Apache leader with a lower
-        // epoch would keep this server out.
+        // The epoch of a failed attempt is used again. If each attempt raised acceptedEpoch, this server could not follow an
+        // Apache leader that is elected later with a lower epoch.
         let offers_it_again = peer.unused_epoch == Some(accepted) && version <= Zxid::new(accepted, 0);
         let own = if offers_it_again { accepted - 1 } else { accepted.max(version.epoch()) };
         Self { highest: own.max(peer.promised), reported: [peer.me()].into(), until }
