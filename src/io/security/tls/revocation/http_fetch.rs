@@ -6,11 +6,17 @@ use std::error::Error;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::Uri;
-use reqwest::header::{CONTENT_TYPE, HeaderValue, IF_MODIFIED_SINCE, LAST_MODIFIED};
+use jiff::fmt::rfc2822;
+use reqwest::header::{CONTENT_TYPE, DATE, HeaderMap, HeaderValue, IF_MODIFIED_SINCE, LAST_MODIFIED};
 use reqwest::redirect::Policy;
 use reqwest::{Body, Client, StatusCode, Url};
 
 use crate::sockets::resolve::CachingResolver;
+
+/// A file up to this size is downloaded every time, because a new version may have kept the modification time of the old one.
+const ALWAYS_DOWNLOADED_BYTES_MAX: usize = 1 << 20;
+/// A file that is younger than this may change again without getting another `Last-Modified` (RFC 7232, section 2.2.2).
+const SETTLED_AFTER_S: i64 = 60;
 
 /// What to request from a URL.
 pub(super) enum FetchRequest {
@@ -24,6 +30,7 @@ pub(super) enum FetchRequest {
 pub(super) enum FetchResponse {
     New {
         body: Bytes,
+        /// The modification time to send with the next request; `None` if the file is to be downloaded again.
         modified: Option<HeaderValue>,
     },
     /// The file has not changed.
@@ -52,11 +59,23 @@ pub(super) async fn fetch(address: &str, request: FetchRequest, bytes_max: usize
         status if status.is_redirection() => return Err(format!("HTTP status {status}; zkd follows no redirects")),
         status => return Err(format!("HTTP status {status}")),
     }
-    let modified = response.headers().get(LAST_MODIFIED).cloned();
+    let modified = settled_modification_time(response.headers());
     match Limited::new(Body::from(response), bytes_max).collect().await {
-        Ok(body) => Ok(FetchResponse::New { body: body.to_bytes(), modified }),
+        Ok(body) => {
+            let body = body.to_bytes();
+            let modified = if body.len() > ALWAYS_DOWNLOADED_BYTES_MAX { modified } else { None };
+            Ok(FetchResponse::New { body, modified })
+        }
         Err(error) => Err(format!("cannot read a response of at most {bytes_max} bytes: {}", root_cause(&*error))),
     }
+}
+
+/// `Last-Modified`, if the web server's own clock shows that any later version will have a later one.
+fn settled_modification_time(headers: &HeaderMap) -> Option<HeaderValue> {
+    let seconds = |value: &HeaderValue| Some(rfc2822::parse(value.to_str().ok()?).ok()?.timestamp().as_second());
+    let modified = headers.get(LAST_MODIFIED)?;
+    let age_s = seconds(headers.get(DATE)?)? - seconds(modified)?;
+    (age_s >= SETTLED_AFTER_S).then(|| modified.clone())
 }
 
 /// Parses an `http` URL, and removes any user name and password, which reqwest would send.

@@ -24,7 +24,7 @@ pub(super) struct RevocationList {
     /// Whether it covers CA certificates, and whether it covers end-entity certificates.
     has_authorities: bool,
     has_others: bool,
-    /// The `Last-Modified` header of the response.
+    /// The `Last-Modified` header of the response, if the next request may rely on it.
     pub(super) modified: Option<HeaderValue>,
 }
 

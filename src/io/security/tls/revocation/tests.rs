@@ -89,7 +89,8 @@ fn answers_count_if_the_issuer_or_its_responder_has_signed_them() {
 }
 
 /// Answers one request with these bytes. Returns its address.
-async fn answer_once(answer: &'static str) -> String {
+async fn answer_once(answer: &str) -> String {
+    let answer = answer.to_owned();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");
     let address = format!("http://{}/list", listener.local_addr().expect("has one"));
     tokio::spawn(async move {
@@ -124,6 +125,24 @@ async fn only_direct_and_small_answers_over_http_are_read() {
     }
     for address in ["https://127.0.0.1/", "ldap://127.0.0.1/", "file:///list", "http:/127.0.0.1/", "list"] {
         assert!(ask(address).await.expect_err(address).contains("http://"), "{address}");
+    }
+}
+
+#[tokio::test]
+async fn a_modification_time_is_relied_on_only_for_a_large_file_that_has_not_just_changed() {
+    const LARGE: usize = 2 << 20;
+    for (date, bytes, is_relied_on) in [
+        ("Date: Tue, 01 Jan 2030 01:00:00 GMT\r\n", LARGE, true),
+        ("Date: Tue, 01 Jan 2030 01:00:00 GMT\r\n", 1000, false),
+        ("Date: Tue, 01 Jan 2030 00:00:00 GMT\r\n", LARGE, false),
+        ("Date: today\r\n", LARGE, false),
+        ("", LARGE, false),
+    ] {
+        let head = format!("HTTP/1.0 200 OK\r\n{date}Last-Modified: Tue, 01 Jan 2030 00:00:00 GMT\r\n\r\n");
+        let address = answer_once(&(head + &"x".repeat(bytes))).await;
+        let response = fetch(&address, FetchRequest::File { unless: None }, LIST_BYTES_MAX).await;
+        let Ok(FetchResponse::New { modified, .. }) = response else { panic!("no file") };
+        assert_eq!(modified.is_some(), is_relied_on, "{date:?}, {bytes} bytes");
     }
 }
 
