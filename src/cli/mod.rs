@@ -143,13 +143,14 @@ pub(crate) fn main() -> ExitCode {
 
 fn parse() -> Result<Cli, clap::Error> {
     let mut zkd = help::with_layout(Cli::command());
-    let mut matches = zkd.try_get_matches_from_mut(std::env::args_os())?;
+    let mut matches = zkd.try_get_matches_from_mut(hidden_settings::command_line())?;
     Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut zkd))
 }
 
 /// The error message if the command line has a word that is neither a command nor an argument for a server or a backup.
 fn explain_unknown_command(parsed: &Result<Cli, clap::Error>) -> Option<String> {
-    let words: Vec<_> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+    let words: Vec<_> =
+        hidden_settings::command_line().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
     let (first, rest) = words.split_first()?;
     let wants_help = parsed.as_ref().is_err_and(|error| !error.use_stderr());
     if first == "backup" && !wants_help {

@@ -6,6 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
+use zkd_core::database::auth::digest_id;
 use zkd_core::wire::ids::Sid;
 
 use crate::support::{Server, binary, eventually};
@@ -146,6 +147,28 @@ fn passwords_are_removed_from_the_process_list() {
     let command_line = text(&fs::read(format!("/proc/{}/cmdline", process.id())).expect("it runs"));
     process.kill().and_then(|()| process.wait()).expect("a child");
     assert!(command_line.contains("maxCnxns=7") && !command_line.contains("hush"), "{command_line}");
+}
+
+#[test]
+fn a_login_is_removed_from_the_process_list_and_still_applies() {
+    let server = Server::standalone("");
+    let address = server.client_address().to_string();
+    let mut owner = server.connect();
+    owner.create("/a", "").expect("created");
+    let acl = format!("digest:{}:cdrwa", digest_id(b"ann:hush"));
+    assert!(zkd().args(["cli", "-server", &address, "setAcl", "/a", &acl]).output().expect("runs").status.success());
+    let export = |login: &str| zkd().args(["export", &address, "/a", "--auth", login]).output().expect("zkd runs");
+    assert!(export("digest:ann:hush").status.success() && !export("digest:ann:other").status.success());
+
+    // It waits for its input.
+    let mut command = zkd();
+    command.args(["import", "-", "--server", &address, "--auth", "digest:ann:hush", "--auth=digest:bob:hush"]);
+    let mut process = command.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().expect("zkd starts");
+    eventually("the passwords are gone", || {
+        let command_line = text(&fs::read(format!("/proc/{}/cmdline", process.id())).expect("it runs"));
+        (command_line.contains(&address) && !command_line.contains("hush")).then_some(())
+    });
+    process.kill().and_then(|()| process.wait()).expect("a child");
 }
 
 #[test]

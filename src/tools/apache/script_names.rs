@@ -1,9 +1,10 @@
 //! Dispatches on the name by which the binary was called. Under the name of one of Apache's scripts, or of its image's entry
 //! point, zkd behaves like that script.
 
-use std::env::args_os;
 use std::ffi::OsStr;
 use std::process::ExitCode;
+
+use zkd_server::hidden_settings::command_line;
 
 use super::offline_tools::{snapshot_comparer, snapshot_formatter, snapshot_summary, txn_log_toolkit};
 use super::script::{cleanup, client_flags, initialize, server};
@@ -37,7 +38,7 @@ pub(crate) fn is_server(name: &OsStr) -> bool {
 /// If the binary was called by the name of a script, does what that script does.
 pub fn run_as_called() -> Option<ExitCode> {
     let called = called()?;
-    let (args, raw): (Vec<_>, Vec<_>) = (words().skip(1).collect(), args_os().skip(1).collect());
+    let (args, raw): (Vec<_>, Vec<_>) = (words().skip(1).collect(), command_line().skip(1).collect());
     Some(match called.rsplit('/').next()? {
         SERVER => server::run(&called, &called, args),
         INITIALIZE => initialize::run(&called, args),
@@ -65,5 +66,5 @@ pub fn called() -> Option<String> {
 }
 
 fn words() -> impl Iterator<Item = String> {
-    args_os().map(|word| word.to_string_lossy().into_owned())
+    command_line().map(|word| word.to_string_lossy().into_owned())
 }

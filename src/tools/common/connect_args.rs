@@ -49,7 +49,8 @@ pub struct ConnectArgs {
     key: Option<PathBuf>,
     /// Log in, for example with digest:super:PASSWORD; may be repeated [env: ZKD_AUTH]
     ///
-    /// Other users can see command lines, so prefer --auth-file or the environment variable. Admin servers get the last login.
+    /// Admin servers get the last login. zkd removes it from its own entry in the process list as it starts. To keep it out of
+    /// the shell's history and the command line of sudo too, use --auth-file or the environment variable.
     #[arg(long, value_name = "SCHEME:DATA")]
     auth: Vec<String>,
     /// Read logins from this file, one SCHEME:DATA per line [env: ZKD_AUTH_FILE]
