@@ -86,6 +86,7 @@ fn configure(args: &ServeArgs, kind: &ProcessKind) -> anyhow::Result<(Config, Co
     }
     if file.is_some() {
         container::check_server(&config)?;
+        container::prepare_database(&config)?;
     }
     Ok((config, Box::new(move || load_again(file.as_deref(), &overrides))))
 }

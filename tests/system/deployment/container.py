@@ -14,9 +14,10 @@ import signal
 import subprocess
 import sys
 import tempfile
+from contextlib import ExitStack
 
 from support.client import Client, error_code
-from support.codes import SESSION_CLOSED_REQUIRE_SASL_AUTH
+from support.codes import NO_AUTH, SESSION_CLOSED_REQUIRE_SASL_AUTH
 from support.comparisons import assert_equal
 from support.digest_md5 import login
 from support.ports import reserve_port
@@ -320,6 +321,52 @@ def check_bitnami(zkd):
             "expected exit code 1 and the name of the variable, got %s" % done)
 
 
+def check_bitnami_acls(zkd):
+    """A new database is closed to anonymous clients, on every member. Existing data keep their ACLs, also on a member that joins."""
+    paths = ("/", "/zookeeper", "/zookeeper/quota")
+    with_login = {"ZOO_ENABLE_AUTH": "yes", "ZOO_SERVER_USERS": "app,other", "ZOO_SERVER_PASSWORDS": "s3cret,x",
+                  "ZOO_CFG_sessionRequireClientSASLAuth": "false"}
+    for count, is_new in ((1, True), (1, False), (3, True), (3, False)):
+        ports = [[reserve_port() for _ in range(3)] for _ in range(count)]
+        servers = " ".join("server.%d=127.0.0.1:%d:%d" % (number, *own[1:]) for number, own in enumerate(ports, 1))
+        with ExitStack() as stack:
+            members = [(stack.enter_context(Container(zkd, ZOO_PORT_NUMBER=str(own[0]), ZOO_CFG_clientPortAddress="127.0.0.1",
+                                                      ZOO_SERVERS=servers if count > 1 else "", ZOO_SERVER_ID=str(number),
+                                                      ALLOW_ANONYMOUS_LOGIN="yes")), own[0])
+                       for number, own in enumerate(ports, 1)]
+
+            def run(some):
+                for container, _ in some:
+                    container.start()
+                for container, port in some:
+                    container.wait_for_mode(port, ["standalone", "leader", "follower"])
+
+            if not is_new:
+                run(members[:2])
+                with Client(members[0][1]) as client:
+                    client.close_session()
+                for container, _ in members[:2]:
+                    container.stop()
+            for container, _ in members:
+                shutil.rmtree(container.path("conf"))
+                os.mkdir(container.path("conf"))
+                os.chown(container.path("conf"), expected_user(), -1)
+                container.env |= with_login
+            for _ in range(2):
+                run(members)
+                for container, port in members:
+                    with Client(port) as client:
+                        codes = [error_code(client.children, path) for path in paths]
+                        assert_equal("what an anonymous client gets", codes, [NO_AUTH if is_new else 0] * len(paths))
+                        client.close_session()
+                    client, _ = login(port, "other", "x")
+                    assert_equal("what a user gets", [error_code(client.children, path) for path in paths], [0] * len(paths))
+                    client.close_session()
+                    assert "ERROR" not in container.log_text(), container.log_text()
+                for container, _ in members:
+                    container.stop()
+
+
 def check_mounted_config(zkd):
     """A zoo.cfg that is already there stays as it is, and is used."""
     for data_dir, directory in (("", "data"), ("dataDir=DIR/data\n", "data"), ("dataDir=DIR/datalog\n", "datalog")):
@@ -348,7 +395,7 @@ def check_mounted_config(zkd):
 def main():
     zkd = os.path.abspath(argument_parser(__doc__).parse_args().zkd)
     for check in (check_files, check_early_signals, check_standalone, check_official_ensemble, check_confluent_ensemble,
-                  check_bitnami, check_mounted_config):
+                  check_bitnami, check_bitnami_acls, check_mounted_config):
         check(zkd)
     print("containers get the same files as from Apache's image, and the variables of two other images work; the servers' user "
           "was %d" % expected_user())

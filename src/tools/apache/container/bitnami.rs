@@ -7,7 +7,6 @@ use zkd_core::wire::ids::Sid;
 
 use super::image::{Image, Tag};
 use super::variables::{ContainerConfig, Variables};
-use crate::apache::script::setting;
 
 /// Variables that no other image has.
 const OWN: [&str; 18] = [
@@ -188,11 +187,6 @@ pub(super) fn container_config(variables: &Variables, tag: Tag) -> Result<Contai
         }
     }
     lines.extend(get("ZOO_CFG_EXTRA", "").split_whitespace().map(str::to_owned));
-    if asks && setting(&lines.0.join("\n"), "sessionRequireClientSASLAuth").as_deref() != Some("true") {
-        let text = "clients are not required to authenticate and, unlike Bitnami's image, zkd sets no ACL on /; \
-             for a new database, set that ACL yourself";
-        warnings.push(text.to_owned());
-    }
     let my_id = variables.get("ZOO_SERVER_ID").map(str::to_owned);
     let logins = (!logins.is_empty()).then_some(logins);
     let first_id = variables.get("ZOO_MIN_SERVER_ID").map(|text| {
@@ -202,6 +196,14 @@ pub(super) fn container_config(variables: &Variables, tag: Tag) -> Result<Contai
     });
     let client_lines = if port.is_none() { client_lines(&lines.0)? } else { Vec::new() };
     Ok(ContainerConfig { lines: lines.0, my_id, first_id: first_id.transpose()?, client_lines, logins, warnings })
+}
+
+/// The SASL users to whom the image gives the root of a new database.
+pub(super) fn owners_of_root(variables: &Variables) -> Vec<&str> {
+    if !variables.is_yes("ZOO_ENABLE_AUTH") {
+        return Vec::new();
+    }
+    items(variables.get("ZOO_SERVER_USERS").unwrap_or_default()).collect()
 }
 
 /// Whether the image would have no plaintext port. The members of an ensemble have one in their entries.
@@ -344,6 +346,7 @@ mod tests {
 
     use super::*;
     use crate::apache::container::environment::container_config;
+    use crate::apache::script::setting;
 
     const OPEN: (&str, &str) = ("ALLOW_ANONYMOUS_LOGIN", "yes");
 

@@ -9,6 +9,7 @@ mod config_files;
 mod confluent;
 mod directories;
 mod environment;
+mod first_snapshot;
 mod ignored;
 mod image;
 mod logins;
@@ -75,6 +76,21 @@ pub fn check_server(config: &Config) -> anyhow::Result<()> {
     misplaced_data::check(&environment, &directories, &Mounts::read())?;
     user::check_access(&environment, &directories)?;
     server_id::check(&environment, config)
+}
+
+/// Gives a new database the ACLs that Bitnami's image sets with `ZOO_ENABLE_AUTH`. Without that variable it does nothing.
+pub fn prepare_database(config: &Config) -> anyhow::Result<()> {
+    let has_variable = ["ZOO_ENABLE_AUTH", "ZOO_ENABLE_AUTH_FILE"].iter().any(|name| env::var_os(name).is_some());
+    // Without SASL, as in a temporary server in the same container, nobody could use the tree.
+    if !has_variable || config.sasl.logins.is_none() {
+        return Ok(());
+    }
+    let environment = Environment::read()?;
+    let owners = bitnami::owners_of_root(&environment.variables);
+    if environment.image != Image::Bitnami || owners.is_empty() {
+        return Ok(());
+    }
+    first_snapshot::write_if_new(config, &owners).context("set the ACL of / in the new database")
 }
 
 /// Returns only if it fails.
