@@ -314,6 +314,65 @@ fn a_refresh_from_another_ensemble_leaves_the_protections_as_they_are() {
     assert!(!staging.run("config list").contains("bob"));
 }
 
+/// The superuser's login in the client configuration.
+fn super_login(site: &Site) -> String {
+    fs::read_to_string(site.client_file("admin").with_file_name("super.auth")).unwrap().trim().to_owned()
+}
+
+fn is_operator_with(site: &Site, login: &str) -> bool {
+    site.run_as("admin", &format!("config get maxCnxns --auth {login}")).status.success()
+}
+
+#[test]
+fn staging_keeps_the_password_of_its_configuration_in_every_refresh() {
+    let [mut production, mut staging] = [(); 2].map(|()| Site::start_servers(1, ""));
+    [&production, &staging].into_iter().for_each(Site::wait_until_running_members_serve);
+    std::os::unix::fs::symlink(production.path("nightly"), staging.path("nightly")).unwrap();
+    for change in ["config set superUser=bob", "config set enforceQuota=true", "config set maxCnxns=77"] {
+        for line in [change, "config password", "backup nightly"] {
+            production.succeed(line);
+        }
+        staging.stop(1, Signal::TERM);
+        let printed = staging.succeed("restore nightly --force --config installed/1/zoo.cfg");
+        assert!(printed.contains("superUser of the source does not apply"), "{printed}");
+        staging.launch(1);
+        eventually("its own password applies", || is_operator_with(&staging, &super_login(&staging)).then_some(()));
+        assert!(!is_operator_with(&staging, &super_login(&production)), "{printed}");
+        assert!(!staging.succeed("config list").contains("bob"));
+    }
+    assert!(staging.succeed("config get maxCnxns").contains("77"));
+
+    // That staging has no shared password is not meant for production.
+    staging.succeed("backup clone");
+    std::os::unix::fs::symlink(staging.path("clone"), production.path("clone")).unwrap();
+    production.stop(1, Signal::TERM);
+    production.succeed("restore clone --force --config installed/1/zoo.cfg");
+    production.launch(1);
+    eventually("its shared password stays", || is_operator_with(&production, &super_login(&production)).then_some(()));
+}
+
+#[test]
+fn empty_hosts_at_other_addresses_must_be_told_whose_password_applies() {
+    let [production, mut other] = [(); 2].map(|()| Site::start_servers(1, ""));
+    [&production, &other].into_iter().for_each(Site::wait_until_running_members_serve);
+    production.succeed("config password");
+    production.succeed("backup nightly");
+    std::os::unix::fs::symlink(production.path("nightly"), other.path("nightly")).unwrap();
+    let logins = [super_login(&production), super_login(&other)];
+    for (whose, expected) in [("source", [true, false]), ("target", [false, true])] {
+        other.stop(1, Signal::TERM);
+        fs::remove_dir_all(other.path("data/1/version-2")).unwrap();
+        let restore = "restore nightly --config installed/1/zoo.cfg";
+        let refused = other.run_as("admin", restore);
+        assert!(!refused.status.success() && said(&refused).contains("nothing was changed"), "{}", said(&refused));
+        other.succeed(&format!("{restore} --operators {whose}"));
+        other.launch(1);
+        eventually(whose, || {
+            (logins.each_ref().map(|login| is_operator_with(&other, login)) == expected).then_some(())
+        });
+    }
+}
+
 #[test]
 fn a_restore_onto_rebuilt_hosts_keeps_the_protections_of_the_backup() {
     let mut it = ProtectedSite::start();
@@ -326,7 +385,10 @@ fn a_restore_onto_rebuilt_hosts_keeps_the_protections_of_the_backup() {
     [1, 2, 3].into_iter().for_each(|id| it.site.launch(id));
     let set = format!("config set maxClientCnxns=200 --auth {}", it.first_login);
     eventually("a setting", || it.site.run_as("admin", &set).status.success().then_some(()));
-    let printed = it.offline("restore late --force");
+    // A loopback address does not identify a host.
+    let has_names = it.site.host(1).name().ends_with("localhost");
+    let printed =
+        it.offline(if has_names { "restore late --force" } else { "restore late --force --operators source" });
     assert!(!printed.contains("undone"), "{printed}");
     it.check("a restore", &printed, &[]);
 }

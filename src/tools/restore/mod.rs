@@ -8,6 +8,7 @@
     clippy::needless_for_each
 )]
 
+mod operators;
 mod protections;
 mod restored_point;
 mod target;
@@ -36,6 +37,7 @@ use zkd_io::terminal::safe_text::Safe;
 use zkd_io::terminal::{print_error_line, print_text};
 use zkd_server::process::keep_files_private;
 
+use self::operators::Operators;
 use self::restored_point::RestoredPoint;
 use crate::common::load::load_database;
 use crate::common::offline::{LogPosition, PointInTime, PointInTimeError, find_position, zoned_time};
@@ -65,6 +67,10 @@ pub struct RestoreArgs {
     /// Also go back to the old revocations, password, operators and rules. By default, the target keeps its own.
     #[arg(long)]
     old_protections: bool,
+    /// Whose superuser and operators apply, if the target has its own only in zoo.cfg: source to rebuild the same ensemble,
+    /// target for a copy such as staging. By default, the members' addresses decide.
+    #[arg(long, value_name = "WHOSE", conflicts_with = "old_protections")]
+    operators: Option<Operators>,
     /// Only report what would be restored.
     #[arg(long)]
     dry_run: bool,
@@ -113,10 +119,6 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     }
     print_text(&describe(&point, &found, &database, &read));
     print_text(&restored.describe());
-    let target_epoch = existing.iter().map(|existing| existing.epoch).max().unwrap_or_default();
-    let (protections, changes) = newest.compare(&database, Kinship::Unknown { target_epoch }, !args.old_protections);
-    print_text(&changes);
-    print_text(advice_on_sessions(&database));
     // Clients may have seen everything that the whole source or the directories have.
     let source_epoch = Existing::of(&*args.source.open_names()?)?.epoch;
     let mut epoch = source_epoch.max(read.last_zxid.epoch());
@@ -129,8 +131,24 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         }
     }
     let zxid = zxid_after_restore(Zxid::new(epoch, 0)).context("this history has used up all epochs")?;
+    let target_epoch = existing.iter().map(|existing| existing.epoch).max().unwrap_or_default();
+    let kinship = Kinship::Unknown { target_epoch };
+    let mut operators = args.operators;
+    if !args.old_protections
+        && let Some(incoming) = newest.incoming_operators(&database, kinship)
+    {
+        if operators.is_none() {
+            operators = incoming.decide(&database, &targets, &existing)?;
+        }
+        if operators == Some(Operators::Target) {
+            newest.leave_out_operators(zxid);
+        }
+    }
+    let (protections, changes) = newest.compare(&database, kinship, !args.old_protections);
+    print_text(&changes);
+    print_text(advice_on_sessions(&database));
     let needs_force = existing.iter().any(|existing| existing.files > 0);
-    let command = restored.command(args, needs_force);
+    let command = restored.command(args, operators, needs_force);
     if args.dry_run {
         for target in &targets {
             print_text(&format!("would be written to {}\n", target.directories.data_dir.join(VERSION_DIR).display()));

@@ -11,12 +11,14 @@ use zkd_core::database::pipeline::Database;
 use zkd_core::database::storage::disk::read_if_exists;
 use zkd_core::database::storage::last_logged::read_last_logged;
 use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::wire::ids::Zxid;
 use zkd_io::disk::{Directories, ReadOnlyDisk};
 use zkd_io::terminal::interrupt::Interrupt;
 use zkd_io::terminal::print_error_line;
 use zkd_io::terminal::safe_text::Safe;
 
 use super::RestoreTarget;
+use super::operators::{IncomingOperators, operators_among};
 use crate::common::load::load_database;
 use crate::common::offline::LogPosition;
 use crate::common::watched_disk::watch_disk;
@@ -28,6 +30,8 @@ pub(crate) struct NewestProtections {
     /// With the names of their directories.
     targets: Vec<(String, FoundSettings)>,
     quotas: BTreeMap<String, String>,
+    /// The zxid of the new database, if the servers get neither the source's password nor its operators.
+    without_operators: Option<Zxid>,
 }
 
 fn quotas_of(database: &Database) -> BTreeMap<String, String> {
@@ -101,6 +105,25 @@ impl NewestProtections {
         all.reduce(|newest, found| if found.is_newer_than(newest) { found } else { newest })
     }
 
+    /// The password and the operators that the servers of the new `database` would get, if they share none so far.
+    pub(super) fn incoming_operators(&self, database: &Database, kinship: Kinship) -> Option<IncomingOperators> {
+        let restored = FoundSettings::new(None, Some(database.tree())).unwrap_or_default();
+        let source = self.source.as_ref().unwrap_or(&restored);
+        let target = self.newest_target();
+        let file = ProtectionChoice { restored: &restored, source, target, kinship }.file();
+        let settings = operators_among(&file.as_ref().unwrap_or(&restored.settings).resolved().values);
+        let own = target.map(|target| target.settings.values.only_protections()).unwrap_or_default();
+        if settings.is_empty() || !operators_among(&own).is_empty() {
+            return None;
+        }
+        Some(IncomingOperators { settings, has_common_history: !own.is_empty() })
+    }
+
+    /// Leaves the [`Self::incoming_operators`] out of the new database, which begins at `zxid`.
+    pub(super) const fn leave_out_operators(&mut self, zxid: Zxid) {
+        self.without_operators = Some(zxid);
+    }
+
     /// The file that the servers of the new `database` get, and a text about it. With `keeps` false, they get none.
     pub(crate) fn compare(self, database: &Database, kinship: Kinship, keeps: bool) -> (Option<SavedSettings>, String) {
         let in_database = FoundSettings::new(None, Some(database.tree())).unwrap_or_default();
@@ -108,7 +131,11 @@ impl NewestProtections {
         let source = self.source.as_ref().unwrap_or(&in_database);
         let target = self.newest_target();
         let choice = ProtectionChoice { restored: &in_database, source, target, kinship };
-        let file = if keeps { choice.file() } else { None };
+        let file = match self.without_operators {
+            Some(zxid) => Some(choice.file_without_operators(zxid)),
+            None if keeps => choice.file(),
+            None => None,
+        };
         let result = file.as_ref().unwrap_or(restored).resolved();
 
         let mut lines = Vec::new();
@@ -116,6 +143,9 @@ impl NewestProtections {
             "the security settings are rolled back with the data"
         } else if choice.staying().is_some() {
             "the security settings stay as they are on the target"
+        } else if self.without_operators.is_some() {
+            "the superuser and the operators in the target's configuration stay; the other security settings are the newest \
+             ones in the source"
         } else {
             "the security settings are the newest ones in the source; repeat any later revocation or change of the \
              password"
@@ -127,7 +157,9 @@ impl NewestProtections {
             let taken = result.values.only_protections();
             lines.extend(taken.iter().map(|(key, _)| format!("  the target gets {key}")));
         }
-        let replaced = target.unwrap_or(source);
+        let unset = FoundSettings::default();
+        let without_target = if self.without_operators.is_some() { &unset } else { source };
+        let replaced = target.unwrap_or(without_target);
         let before = &replaced.settings.values;
         // A server that was behind gets newer settings from the database, not older ones.
         let is_step_back = replaced.is_newer_than(&in_database);

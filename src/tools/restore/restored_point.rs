@@ -11,6 +11,7 @@ use zkd_core::wire::ids::Zxid;
 use zkd_io::terminal::safe_text::Safe;
 
 use super::RestoreArgs;
+use super::operators::Operators;
 use crate::backup::store::Backup;
 use crate::common::offline::{PointInTime, zoned_time};
 
@@ -68,8 +69,8 @@ impl RestoredPoint {
         format!("the restore point is transaction {}, {time}{}\n", self.zxid, backup.unwrap_or_default())
     }
 
-    /// The command of `args`, with the absolute point.
-    pub(super) fn command(&self, args: &RestoreArgs, needs_force: bool) -> String {
+    /// The command of `args`, with the absolute point, and the `operators` that were chosen: all hosts must choose alike.
+    pub(super) fn command(&self, args: &RestoreArgs, operators: Option<Operators>, needs_force: bool) -> String {
         let option = |name: &str, path: &Path| format!("{name} {}", quoted(&path.to_string_lossy()));
         let mut words = vec!["zkd restore".to_owned(), quoted(&args.source.source)];
         words.extend(args.source.data_log_dir.iter().map(|dir| option("--data-log-dir", dir)));
@@ -80,6 +81,7 @@ impl RestoredPoint {
         words.extend(point_option(&self.absolute));
         let configs = args.target.config.iter().map(|file| option("--config", file));
         words.extend(configs.chain(args.target.data_dir.iter().map(|dir| option("--data-dir", dir))));
+        words.extend(operators.map(|operators| operators.option().to_owned()));
         if args.old_protections {
             words.push("--old-protections".to_owned());
         }

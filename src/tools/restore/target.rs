@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::Args;
 use jiff::Zoned;
+use zkd_core::config::SharedSettings;
 use zkd_core::database::auth::SavedSettings;
 use zkd_core::database::pipeline::Database;
 use zkd_core::database::storage::epochs::{EpochFile, is_epoch_of_restore, read_epoch};
@@ -25,6 +26,7 @@ use zkd_io::terminal::print_error_line;
 use zkd_server::config_files::load_for_new_disk;
 use zkd_server::node::{ServerSettings, write_committed_zxid};
 
+use super::operators::configured_operators;
 use crate::common::offline::Replacement;
 use crate::common::progress::{Progress, Unit};
 
@@ -51,6 +53,8 @@ pub(crate) struct RestoreTarget {
     pub(crate) secure_port: Option<u16>,
     /// Whether that file is from `zkd init`, and no member has run on it, so that its members may be outdated.
     pub(crate) is_template: bool,
+    /// The superuser and the operators in that file.
+    pub(super) operators: SharedSettings,
 }
 
 impl TargetArgs {
@@ -75,12 +79,20 @@ impl TargetArgs {
                 members,
                 secure_port: if config.tls.is_port_from_entry { None } else { config.tls.client_port },
                 is_template: config.quorum.bootstraps_once && config.members.version == 0,
+                operators: configured_operators(&config),
             })
         });
         let named = self.data_dir.iter().map(|dir| {
             let dir = if dir.ends_with(VERSION_DIR) { dir.parent().unwrap_or(dir) } else { dir };
             let directories = Directories { data_dir: dir.to_owned(), data_log_dir: dir.to_owned(), autocreate: true };
-            Ok(RestoreTarget { directories, config_file: None, members: None, secure_port: None, is_template: false })
+            Ok(RestoreTarget {
+                directories,
+                config_file: None,
+                members: None,
+                secure_port: None,
+                is_template: false,
+                operators: SharedSettings::default(),
+            })
         });
         configured.chain(named).collect()
     }

@@ -1,6 +1,6 @@
 //! Decides which protections apply after a restore or a recovery (docs/operator-guide/backup.md, "What a restore keeps").
 
-use super::{KeptProtections, ProtectionHistory, SavedSettings};
+use super::{KeptProtections, ProtectionHistory, ProtectionVersion, SavedSettings};
 use crate::database::tree::{SettingsZnode, Tree};
 use crate::wire::ids::{Epoch, Zxid};
 
@@ -152,6 +152,21 @@ impl ProtectionChoice<'_> {
         }
         let file = SavedSettings { zxid: chosen.zxid, time_ms: chosen.time_ms, kept: Some(kept), ..restored.clone() };
         if file.superseding().is_some() { Some(file) } else { None }
+    }
+
+    /// Like [`Self::file`], but without a shared password or operators, so that those in the servers' configuration apply. `zxid`
+    /// is that of the new database.
+    #[must_use]
+    pub fn file_without_operators(&self, zxid: Zxid) -> SavedSettings {
+        let restored = &self.restored.settings;
+        let file = self.file().unwrap_or_else(|| restored.clone());
+        let SavedSettings { values, mut history, .. } = file.resolved();
+        // This is a change that the clone makes, so neither a later backup of the original nor the original itself follows it.
+        // Every host must derive the same version.
+        let checksum = crc32fast::hash(history.to_string().as_bytes());
+        history.push(ProtectionVersion::new(zxid, u64::from(checksum)));
+        let kept = KeptProtections::new(&values.without_operators(), &history, &[&restored.history]);
+        SavedSettings { kept: Some(kept), ..file }
     }
 }
 
