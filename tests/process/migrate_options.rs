@@ -17,7 +17,7 @@ use zkd_tools::migrate::{CheckArgs, MigrationReport, check, fix};
 
 use crate::migrate::sample;
 use crate::shared_settings::with_stored;
-use crate::support::{Server, binary, eventually};
+use crate::support::{Server, admin_address, ask_admin, binary, eventually, succeed};
 
 const LOGIN: &str = "-Dzookeeper.enforce.auth.schemes=digest";
 
@@ -25,11 +25,13 @@ const LOGIN: &str = "-Dzookeeper.enforce.auth.schemes=digest";
 struct Host {
     root: TempDir,
     apache: Option<Child>,
+    /// The file that the process has open, whose name shows the release.
+    jar: Option<String>,
 }
 
 impl Host {
     fn new(lines: &str) -> Self {
-        let host = Self { root: sample("393-standalone"), apache: None };
+        let host = Self { root: sample("393-standalone"), apache: None, jar: None };
         host.write("zoo.cfg", &format!("dataDir={}\nclientPort=2181\n{lines}", host.path("data").display()));
         host
     }
@@ -59,7 +61,8 @@ impl Host {
     fn start(&mut self, options: &[&str], variables: &[(&str, &str)]) {
         self.stop();
         let mut command = Command::new("sh");
-        command.arg0("java").args(["-c", "echo; read line", "script"]).args(options);
+        let open = self.jar.as_ref().map(|jar| format!("exec 3>{jar}; ")).unwrap_or_default();
+        command.arg0("java").args(["-c", &(open + "echo; read line"), "script"]).args(options);
         command.args(["org.apache.zookeeper.server.quorum.QuorumPeerMain", "zoo.cfg"]).current_dir(&self.root);
         command.env_clear().envs(variables.iter().copied());
         let mut apache = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("started");
@@ -201,6 +204,72 @@ fn shared_settings_from_before_a_rollback_are_compared_with_apaches_values() {
         let report = host_with(&lines, digest).fix();
         assert!(report.ready, "{lines}: {report}");
     }
+}
+
+#[test]
+fn a_fix_keeps_the_admin_port_of_3_10_off_the_network() {
+    let enabled = "-Dzookeeper.admin.enableServer=true";
+    for (release, lines, option, added) in [
+        ("3.10.0", "", "-Xmx1g", Some("admin.serverAddress=127.0.0.1")),
+        ("3.10.0", "admin.serverAddress=0.0.0.0\n", "-Xmx1g", Some("admin.enableServer=false")),
+        ("3.10.0", "admin.enableServer=true\n", "-Xmx1g", None),
+        ("3.10.0", "", enabled, None),
+        ("3.9.3", "", "-Xmx1g", None),
+    ] {
+        // No other program has this port.
+        let mut host = Host::new(&format!("admin.serverPort=1\n{lines}"));
+        host.jar = Some(format!("zookeeper-{release}.jar"));
+        host.start(&[option], &[]);
+        let before = host.check();
+        assert_eq!(
+            (before.ready, before.next.concat().contains("--fix")),
+            (added.is_none(), added.is_some()),
+            "{before}"
+        );
+        let fixed = host.fix();
+        assert!(fixed.ready && !fixed.warnings.concat().contains("has changed"), "{fixed}");
+        assert_eq!(fixed.fixed.first(), added.map(|line| format!("added {line}")).as_ref());
+        assert!(added.is_none_or(|line| host.lines_with(line) == [line]) && host.fix().fixed.is_empty());
+    }
+}
+
+#[test]
+fn a_fix_trusts_the_acl_of_the_root_only_if_it_is_restricted() {
+    let holder = format!("digest:{}:cdrwa", digest_id(b"backup:hush"));
+    let operator = format!("admin.operators=digest:{}\n", digest_id(b"backup:hush"));
+    for (acl, lines, is_named, is_fixed) in [
+        (format!("{holder},world:anyone:r"), "", true, true),
+        (format!("{holder},world:anyone:ra"), "", true, false),
+        (format!("{holder},ip:0.0.0.0/0:cdrwa"), "", true, false),
+        (holder.clone(), "skipACL=yes\n", true, false),
+        (holder.clone(), "admin.backup.allowAnonymous=false\n", false, false),
+        (holder, &operator, false, false),
+        ("world:anyone:cdrwa".to_owned(), "", false, false),
+    ] {
+        let server = Server::standalone(&format!("admin.enableServer=true\n{lines}"));
+        succeed(&["cli", "-server", &server.client_address().to_string(), "setAcl", "/", &acl]);
+        let args = CheckArgs { config: Some(server.config_file()), ..CheckArgs::default() };
+        let report = check(&args).expect("a report");
+        let warnings = report.warnings.concat();
+        assert!(report.ready && warnings.contains("admin.operators=digest:backup:HASH") == is_named, "{acl}: {report}");
+        let fixed = fix(&args).expect("writable");
+        let file = fs::read_to_string(server.config_file()).expect("there");
+        assert_eq!(file.contains("\nadmin.backup.allowAnonymous=true\n"), is_fixed, "{acl}: {fixed}");
+        assert_eq!(fixed.warnings.concat().contains("only to operators"), is_named && !is_fixed, "{fixed}");
+    }
+}
+
+#[test]
+fn the_metrics_of_a_running_server_show_users_of_snapshot() {
+    let server = Server::standalone("admin.enableServer=true\nadmin.backup.allowAnonymous=true\n");
+    server.configure("admin.enableServer=true\n");
+    let args = CheckArgs { config: Some(server.config_file()), ..CheckArgs::default() };
+    let is_named = || check(&args).expect("a report").warnings.concat().contains("snapshot_rate_limited_count");
+    assert!(!is_named());
+    for _ in 0..2 {
+        ask_admin(admin_address(&server), "GET", "snapshot?streaming=false", "", b"");
+    }
+    assert!(is_named());
 }
 
 #[test]

@@ -62,6 +62,8 @@ pub(super) struct ApacheRelease {
 impl ApacheRelease {
     /// Earlier releases have another protocol between servers, or allow all four-letter words by default.
     const OLDEST: Self = Self::v3(5, 3);
+    /// The first with the admin commands `snapshot` and `restore`.
+    pub(super) const V3_9: Self = Self::v3(9, 0);
     pub(super) const V3_10: Self = Self::v3(10, 0);
 
     const fn v3(minor: u32, patch: u32) -> Self {

@@ -16,9 +16,10 @@ use super::comparison::{lost_properties, shown};
 use super::data::{TreeFindings, check_server};
 use super::fix::copies;
 use super::logins::{check_certificates, check_sasl, revocation_problem};
+use super::processes::{RunningProcess, lock_holder};
 use super::report::{Detail, KeysByEffect, MigrationReport};
 use super::takeover::{Subject, Takeover};
-use super::{java_only, live_data, ports, rollback, shared_settings};
+use super::{admin_commands, java_only, live_data, ports, rollback, shared_settings};
 
 /// The arguments of `zkd migrate check`.
 #[derive(Debug, Default, Args)]
@@ -53,7 +54,12 @@ pub fn check(args: &CheckArgs) -> anyhow::Result<MigrationReport> {
 /// # Errors
 /// Also when the file cannot be replaced.
 pub fn fix(args: &CheckArgs) -> anyhow::Result<MigrationReport> {
-    let fixed = Takeover::find(args)?.fix()?;
+    let takeover = Takeover::find(args)?;
+    let before = takeover.report()?;
+    let fixed = takeover.fix(&before.additions)?;
+    if fixed.is_empty() {
+        return Ok(before);
+    }
     Ok(MigrationReport { fixed, ..check(args)? })
 }
 
@@ -66,7 +72,7 @@ impl Takeover<'_> {
         if let Some(problem) = self.other_file_problem() {
             // All else would describe a server that must not start.
             report.problems.push(problem);
-            report.next = self.steps_to_get_ready(&[]);
+            report.next = self.steps_to_get_ready(&[], &report);
             return Ok(report);
         }
         self.check_options(&mut report);
@@ -103,6 +109,8 @@ impl Takeover<'_> {
             // Nothing else matters before that upgrade.
             return Ok(MigrationReport { problems: vec![problem], warnings: Vec::new(), lacks_data: false, ..report });
         }
+        self.check_admin_commands(&config, &tree, release, &mut report);
+        report.lines_to_add.extend(report.additions.iter().map(|(key, value)| format!("{key}={value}")));
         report.warnings.extend(apache_release::newcomer_warning(&config));
         report.rollback = rollback::advice(&config, &tree.shared, &self.comparison, &self.apache, release);
 
@@ -130,7 +138,7 @@ impl Takeover<'_> {
     fn add_steps(&self, config: &Config, overrides: &[String], report: &mut MigrationReport) {
         match self.subject {
             _ if report.lacks_data => {}
-            _ if !report.ready => report.next = self.steps_to_get_ready(overrides),
+            _ if !report.ready => report.next = self.steps_to_get_ready(overrides, report),
             Subject::Apache => self.add_steps_to_migrate(config, report),
             Subject::RunningZkd => {
                 report.next = vec![
@@ -219,7 +227,14 @@ impl Takeover<'_> {
         tree: &TreeFindings,
         report: &mut MigrationReport,
     ) -> Option<ApacheRelease> {
+        let release = answer.release.or_else(|| ApacheRelease::of_files(&self.apache));
+        if release >= Some(ApacheRelease::V3_10) && !self.enables_admin_server_by_option() {
+            ports::keep_admin_port_closed(config, self.apache.running().map(|server| &server.process), report);
+        }
         if let Some(server) = self.apache.running() {
+            if report.additions.is_empty() {
+                ports::check_admin_port(config, &server.process, report);
+            }
             self.check_process(server, answer, config, report);
             if let Some(loaded) = tree.last_zxid {
                 report.problems.extend(live_data::missing_data(&server.process, answer, loaded, config));
@@ -231,10 +246,39 @@ impl Takeover<'_> {
         } else {
             report.problems.extend(live_data::unseen_server(config));
         }
-        let release = answer.release.or_else(|| ApacheRelease::of_files(&self.apache));
         report.apache_release = release.map(|release| release.to_string());
         apache_release::report(release, config, &tree.unreadable, report);
         release
+    }
+
+    fn enables_admin_server_by_option(&self) -> bool {
+        let options = self.apache.jvm.properties();
+        options
+            .iter()
+            .any(|(name, value)| name.strip_prefix("zookeeper.") == Some(ports::ENABLE_KEY) && value == "true")
+    }
+
+    /// Looks for callers whom the admin port admits now, and zkd would refuse.
+    fn check_admin_commands(
+        &self,
+        config: &Config,
+        tree: &TreeFindings,
+        release: Option<ApacheRelease>,
+        report: &mut MigrationReport,
+    ) {
+        let locker = lock_holder(&config.data_dir.join("version-2"));
+        let zkd = self.processes.iter().find(|process| Some(process.id) == locker);
+        let server = self.apache.running().map(|server| &server.process).or(zkd);
+        let has_port = server.is_some_and(|process| process.listens_on(config.admin.port));
+        // A process without any port is still starting, or this user may not see its ports.
+        let has_other_ports = server.is_some_and(|process| process.listeners().values().any(|is_own| *is_own));
+        if release.is_some_and(|release| release < ApacheRelease::V3_9) || has_other_ports && !has_port {
+            return;
+        }
+        let can_ask = has_port && server.is_some_and(RunningProcess::shares_network);
+        let metrics = if can_ask { admin_commands::ask_metrics(config) } else { None };
+        let (in_force, _) = config.with_shared(&tree.shared);
+        admin_commands::report(Path::new("/"), &in_force, &tree.root_acl, &metrics.unwrap_or_default(), report);
     }
 
     /// Finds signs that the file does not describe the running server.
@@ -245,7 +289,6 @@ impl Takeover<'_> {
         config: &Config,
         report: &mut MigrationReport,
     ) {
-        ports::check_admin_port(config, &server.process, report);
         for dir in [&config.data_dir, config.log_dir()] {
             if dir.is_absolute() && server.process.command.path(dir).is_dir() && !server.process.command.names(dir, dir)
             {
@@ -278,9 +321,11 @@ impl Takeover<'_> {
         let real = fs::canonicalize(&self.file).unwrap_or_default();
         let copies = copies(&real).take_while(|copy| copy.is_file());
         let read_by_apache = copies.filter(|copy| !server.process.started_before_edit_of(copy)).last();
+        let is_added =
+            |key: &String| [ports::ADDRESS_KEY, ports::ENABLE_KEY, admin_commands::ALLOW_KEY].contains(&key.as_str());
         let is_only_fixed = read_by_apache
             .and_then(|copy| read_text(&copy).ok())
-            .is_some_and(|old| self.keys_that_differ(&old).is_empty());
+            .is_some_and(|old| self.keys_that_differ(&old).iter().all(is_added));
         if !is_only_fixed {
             let text = "the file has changed since Apache started, and the check cannot see what Apache has read; zkd gets \
                         the new settings, as Apache would after a restart";

@@ -1,4 +1,5 @@
-//! Finds cron jobs and systemd services that delete a server's files by their own rule, and cron jobs that watch Apache's process.
+//! Finds cron jobs and systemd services that delete a server's files by their own rule, cron jobs that watch Apache's process, and
+//! the texts in which other parts of the check look.
 //!
 //! Apache's rule of thumb, to keep the newest three snapshots and logs, does not hold for zkd, which has several logs for one
 //! snapshot. zkCleanup.sh and `PurgeTxnLog` are safe.
@@ -60,7 +61,7 @@ pub(super) fn warnings(root: &Path, data_dirs: &[&Path]) -> Vec<String> {
             file.display()
         )
     };
-    let jobs: Vec<_> = PLACES.iter().flat_map(|place| files_at(&root.join(place))).collect();
+    let jobs = jobs(root);
     let watchdogs = jobs.iter().filter(|file| !file.starts_with(root.join(UNITS)) && names_process(root, file));
     let watchdogs = watchdogs.map(|file| {
         format!(
@@ -72,14 +73,25 @@ pub(super) fn warnings(root: &Path, data_dirs: &[&Path]) -> Vec<String> {
     jobs.iter().filter(is_cleanup).map(warning).chain(watchdogs).collect()
 }
 
-/// Whether a job, or a script that it calls, has the name of Apache's process.
-fn names_process(root: &Path, job: &Path) -> bool {
+/// The crontabs, periodic scripts and units below `root`.
+pub(super) fn jobs(root: &Path) -> Vec<PathBuf> {
+    PLACES.iter().flat_map(|place| files_at(&root.join(place))).collect()
+}
+
+/// The texts of a job and of the scripts that it calls, without comments and quotes.
+pub(super) fn texts(root: &Path, job: &Path) -> Vec<String> {
     let text = commands(job).replace(';', " ");
     let called = words(&text).filter_map(|word| word.strip_prefix('/')).map(|path| root.join(path));
-    let mut scripts = called.filter(|file| is_script(file) && !file.ends_with("zkServer.sh"));
+    let scripts = called.filter(|file| is_script(file) && !file.ends_with("zkServer.sh"));
+    let mut texts: Vec<_> = scripts.map(|file| commands(&file)).collect();
+    texts.push(text);
+    texts
+}
+
+/// Whether a job, or a script that it calls, has the name of Apache's process.
+fn names_process(root: &Path, job: &Path) -> bool {
     // `[Q]uorumPeerMain` keeps grep from finding itself.
-    let has_name = |text: &str| text.replace(['[', ']'], "").contains(APACHES_PROCESS);
-    has_name(&text) || scripts.any(|file| has_name(&commands(&file)))
+    texts(root, job).iter().any(|text| text.replace(['[', ']'], "").contains(APACHES_PROCESS))
 }
 
 /// Follows the data directories through a crontab, a unit or a shell script, roughly.

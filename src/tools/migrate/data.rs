@@ -21,6 +21,7 @@ use zkd_core::wire::ids::{SessionId, Zxid};
 use zkd_io::disk::{OpenError, ReadOnlyDisk};
 use zkd_server::node::{ServerSettings, recovery_advice};
 
+use super::admin_commands::RootAcl;
 use super::apache_release::UnreadableZnodes;
 use super::cron_jobs;
 use super::report::{Data, MigrationReport};
@@ -31,6 +32,7 @@ pub(super) struct TreeFindings {
     /// The shared settings that a starting server would have, from the tree and from its own copy.
     pub(super) shared: SharedSettings,
     pub(super) unreadable: UnreadableZnodes,
+    pub(super) root_acl: RootAcl,
     /// `None` if the data could not be loaded.
     pub(super) last_zxid: Option<Zxid>,
     /// Whether loading was tried, and has failed.
@@ -151,6 +153,7 @@ fn check_data(
     Ok(TreeFindings {
         shared,
         unreadable: UnreadableZnodes::of(database.tree()),
+        root_acl: RootAcl::of(database.tree()),
         last_zxid: Some(recovered.last_zxid),
         has_failed: false,
     })

@@ -14,10 +14,12 @@ use super::comparison::line;
 use super::takeover::Takeover;
 
 const COPY_ENDING: &str = ".before-zkd";
+const ADDITIONS_COMMENT: &str =
+    "# Added by `zkd migrate check --fix`, so that the admin port admits the same callers as before.";
 
 impl Takeover<'_> {
-    /// Removes from the file the differences that a line can remove. Returns what it has done.
-    pub(super) fn fix(&self) -> anyhow::Result<Vec<String>> {
+    /// Removes from the file the differences that a line can remove, and appends the `additions`. Returns what it has done.
+    pub(super) fn fix(&self, additions: &[(&str, &str)]) -> anyhow::Result<Vec<String>> {
         // The file would become a mixture of two servers' settings.
         if !self.keys_of_other_file().is_empty() {
             return Ok(Vec::new());
@@ -28,7 +30,14 @@ impl Takeover<'_> {
         }
         let file = fs::canonicalize(&self.file).with_context(|| format!("find {}", self.file.display()))?;
         let old = fs::read(&file).with_context(|| format!("read {}", file.display()))?;
-        let new = with_settings(&old, &differences);
+        let mut new = with_settings(&old, &differences);
+        let added: Vec<_> = additions.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        if !added.is_empty() {
+            let end = if old.ends_with(b"\r\n") { "\r\n" } else { "\n" };
+            // The empty line ends a last line that a backslash continues.
+            let last_end = if new.ends_with(b"\n") { "" } else { end };
+            new.extend(format!("{last_end}{end}{ADDITIONS_COMMENT}{end}{}{end}", added.join(end)).bytes());
+        }
         if new == old {
             return Ok(Vec::new());
         }
@@ -46,6 +55,7 @@ impl Takeover<'_> {
             let verb = if one.read_line.is_some() { "rewrote a line as" } else { "added" };
             steps.extend(line(one).map(|line| format!("{verb} {line}")));
         }
+        steps.extend(added.iter().map(|line| format!("added {line}")));
         steps.push(format!("kept the old file as {}", copy.display()));
         Ok(steps)
     }

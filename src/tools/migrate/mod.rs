@@ -2,6 +2,7 @@
 
 mod access;
 mod accounts;
+mod admin_commands;
 mod apache_launch;
 mod apache_release;
 mod apache_service;
@@ -53,7 +54,7 @@ enum MigrateCommand {
         #[command(flatten)]
         member: CheckArgs,
         /// First give zkd the missing settings, in lines that Apache ignores, and turn lines that only zkd would apply into comments.
-        /// Relative paths become absolute. The old file is kept as FILE.before-zkd.
+        /// Relative paths become absolute, and the admin port keeps its callers. The old file is kept as FILE.before-zkd.
         #[arg(long)]
         fix: bool,
     },

@@ -22,7 +22,7 @@ const FREE_BYTES_MIN: u64 = 256 << 20;
 
 impl Takeover<'_> {
     /// Solves the problems that commands can solve, and checks again. `overrides` are the lines that zkd's service needs.
-    pub(super) fn steps_to_get_ready(&self, overrides: &[String]) -> Vec<String> {
+    pub(super) fn steps_to_get_ready(&self, overrides: &[String], report: &MigrationReport) -> Vec<String> {
         if let Some(server) = self.apache.running()
             && !self.keys_of_other_file().is_empty()
         {
@@ -58,7 +58,7 @@ impl Takeover<'_> {
             check += " --no-jvm-options";
         }
         check += &self.stated_settings();
-        if self.comparison.fix_solves_problem {
+        if self.comparison.fix_solves_problem || report.fix_solves_problem {
             check += " --fix";
         } else if steps.is_empty() {
             steps.push("# Solve each problem as its line says, and then check again:".to_owned());

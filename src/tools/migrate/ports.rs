@@ -1,9 +1,36 @@
-//! Compares the admin port that zkd will open with the ports of the running Apache server. Debian's has no admin server.
+//! Compares the admin port that zkd will open with the ports of the Apache server. Debian's has no admin server, and 3.10
+//! has none by default.
 
-use zkd_core::config::Config;
+use zkd_core::config::{Config, is_loopback};
 
 use super::processes::RunningProcess;
 use super::report::MigrationReport;
+
+pub(super) const ADDRESS_KEY: &str = "admin.serverAddress";
+pub(super) const ENABLE_KEY: &str = "admin.enableServer";
+
+fn is_on_loopback(config: &Config) -> bool {
+    config.admin.host.as_deref().is_some_and(is_loopback)
+}
+
+/// Keeps the admin port off the network when zkd replaces an Apache 3.10 whose admin server nobody has enabled.
+pub(super) fn keep_admin_port_closed(config: &Config, apache: Option<&RunningProcess>, report: &mut MigrationReport) {
+    let port = config.admin.port;
+    let listener = apache.and_then(|process| process.listeners().get(&port).copied());
+    let is_set = |wanted: &str| config.written.effective().any(|(key, _)| key == wanted);
+    if is_set(ENABLE_KEY) || is_on_loopback(config) || listener == Some(true) {
+        return;
+    }
+    // zkd's commands need an admin server, so it stays on unless the file names an address, or the port is taken.
+    let (key, value) =
+        if !is_set(ADDRESS_KEY) && listener.is_none() { (ADDRESS_KEY, "127.0.0.1") } else { (ENABLE_KEY, "false") };
+    report.problems.push(format!(
+        "Apache 3.10 has no admin server by default, and zkd would open port {port} to the network; add {key}={value}, which \
+         --fix does, or {ENABLE_KEY}=true to open it"
+    ));
+    report.additions.push((key, value));
+    report.fix_solves_problem = true;
+}
 
 pub(super) fn check_admin_port(config: &Config, apache: &RunningProcess, report: &mut MigrationReport) {
     let port = config.admin.port;
@@ -15,6 +42,7 @@ pub(super) fn check_admin_port(config: &Config, apache: &RunningProcess, report:
     let advice = "set admin.enableServer=false, or choose admin.serverAddress and admin.serverPort";
     match listeners.get(&port) {
         Some(true) => {}
+        None if is_on_loopback(config) => {}
         Some(false) if config.is_distributed() => report.warnings.push(format!(
             "another program has the admin port {port}, so zkd may run without its admin server; {advice}"
         )),

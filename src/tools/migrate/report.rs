@@ -50,6 +50,12 @@ pub struct MigrationReport {
     /// Whether shared settings in the data would replace values that Apache has.
     #[serde(skip)]
     pub(super) has_other_shared_values: bool,
+    /// The keys and values that `--fix` adds so that the admin port stays as it is.
+    #[serde(skip)]
+    pub(super) additions: Vec<(&'static str, &'static str)>,
+    /// Whether one of the `additions` solves a problem.
+    #[serde(skip)]
+    pub(super) fix_solves_problem: bool,
     #[serde(skip)]
     pub(super) detail: Detail,
 }
