@@ -342,12 +342,12 @@ backup:
     # Annotations, for example a role that gives access to the bucket without credentialsSecret.
     annotations: {}
   auth:
-    # A secret with a login that has all permissions on the root znode, such as digest:super:PASSWORD.
+    # A secret with the login of the superuser or of an identity in admin.operators, such as digest:super:PASSWORD.
     existingSecret: ""
     # The name of the login in that secret.
     key: login
   tls:
-    # true: HTTPS. The servers need tls.quorum, and admin.forceHttps or admin.portUnification in `settings`.
+    # With tls.quorum, backups always use HTTPS. true: also without it, and with a client certificate.
     enabled: false
     # A secret with ca.crt, tls.crt and tls.key. Default: that of tls.quorum.
     existingSecret: ""

@@ -12,7 +12,7 @@
 {{- end -}}
 {{- include "zkd.checkPorts" . -}}
 {{- include "zkd.checkSettings" . -}}
-{{- if $values.backup.enabled }}{{ include "zkd.checkBackup" $context }}{{ end -}}
+{{- if $values.backup.enabled }}{{ include "zkd.checkBackup" . }}{{ end -}}
 {{- $persistence := $values.persistence -}}
 {{- if and $persistence.enabled (gt (int $values.replicaCount) 1) (or $persistence.existingClaim (and $values.dataLogDir $persistence.dataLogDir.existingClaim)) -}}
   {{- fail "an existingClaim needs replicaCount=1, because servers cannot share a volume" -}}
@@ -134,20 +134,36 @@
 {{- end -}}
 
 {{- define "zkd.checkBackup" -}}
-{{- $backup := .Values.backup -}}
-{{- $location := include "zkd.render" (dict "value" $backup.location "context" .) -}}
+{{- $values := .context.Values -}}
+{{- $backup := $values.backup -}}
+{{- $settings := .server.settings -}}
+{{- $location := include "zkd.render" (dict "value" $backup.location "context" .context) -}}
 {{- $isOnVolume := and $backup.persistence.enabled (or (not $location) (hasPrefix "/backups/" (printf "%s/" (clean $location)))) -}}
 {{- if not (or (contains "://" $location) $isOnVolume) -}}
   {{- fail "backup.enabled needs a bucket in backup.location, such as s3://BUCKET/PREFIX, or backup.persistence.enabled=true and a directory below /backups; other directories are lost with the pod" -}}
 {{- end -}}
-{{- if not .Values.adminServer.listenOnAllIPs -}}
+{{- if not $values.adminServer.listenOnAllIPs -}}
   {{- fail "backup.enabled needs adminServer.listenOnAllIPs=true, because the backup reads from the admin servers" -}}
 {{- end -}}
-{{- if not (or $backup.auth.existingSecret (and $backup.tls.enabled $backup.tls.clientCertificate)) -}}
+{{- $tls := include "zkd.backupTls" (dict "context" .context "settings" $settings) | fromJson -}}
+{{- if not (or $backup.auth.existingSecret $tls.certificate) -}}
   {{- fail "backup.enabled needs credentials: backup.auth.existingSecret, or backup.tls.enabled with a client certificate" -}}
 {{- end -}}
-{{- $quorum := include "zkd.tlsFiles" (dict "context" . "side" "quorum") | fromJson -}}
-{{- if and $backup.tls.enabled (not $backup.tls.existingSecret) (or (not .Values.tls.quorum.enabled) $quorum.passwords) -}}
-  {{- fail "backup.tls.enabled needs backup.tls.existingSecret, unless tls.quorum has a secret with tls.crt, tls.key and ca.crt" -}}
+{{- if and $tls.enabled (not $tls.secret) -}}
+  {{- fail "backups over HTTPS need backup.tls.existingSecret, a secret with ca.crt, unless tls.quorum has a secret with PEM files" -}}
+{{- end -}}
+{{- /* The chart cannot see the settings in these places. */ -}}
+{{- if not (or $values.extraEnvVarsCM $values.extraEnvVarsSecret (and $values.existingConfigmap (not .server.config)) (hasKey .server.env "ZKD_SETTINGS")) -}}
+  {{- $lines := list $values.jvmFlags -}}
+  {{- range $key, $value := $settings }}{{ $lines = append $lines (printf "%s=%s" $key $value) }}{{ end -}}
+  {{- $text := join " " $lines -}}
+  {{- if and $tls.enabled (not (regexMatch "admin\\.(portUnification|forceHttps)=(?i:true)" $text)) -}}
+    {{- fail "backups use HTTPS, so the servers need admin.portUnification=true or admin.forceHttps=true; add it to your zoo.cfg or settings" -}}
+  {{- end -}}
+  {{- $isMember := and $tls.certificate (not $backup.tls.existingSecret) (not $backup.auth.existingSecret) (regexMatch "admin\\.needClientAuth=(?i:true)" $text) -}}
+  {{- $mayBeNamed := regexMatch "superDigest=|X509AuthenticationProvider\\.superUser|admin\\.operators=|(sharedSettings|operatorsByRootAcl|allowAnonymous)=(?i:true)" $text -}}
+  {{- if not (or $isMember $mayBeNamed) -}}
+    {{- fail "the servers would refuse the backup, because it must be the superuser or an operator, and they have neither; the ACL of / is not enough. Name it in the setting admin.operators or DigestAuthenticationProvider.superDigest, as the chart's README shows" -}}
+  {{- end -}}
 {{- end -}}
 {{- end -}}

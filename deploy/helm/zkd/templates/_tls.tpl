@@ -88,3 +88,22 @@ these mean the files of the secret.
   {{- end -}}
 {{- end -}}
 {{- end -}}
+
+{{/*
+How the backup reaches admin servers with these `settings`, as JSON. With HTTPS, it has the `secret`, its key with the CA
+(`authority`), and whether the backup presents a `certificate`. The secret is empty if that of tls.quorum has no PEM files.
+*/}}
+{{- define "zkd.backupTls" -}}
+{{- $tls := .context.Values.backup.tls -}}
+{{- $hasQuorumTls := .context.Values.tls.quorum.enabled -}}
+{{- $result := dict "enabled" (or $tls.enabled $hasQuorumTls) "authority" "ca.crt" -}}
+{{- $_ := set $result "secret" (include "zkd.render" (dict "value" $tls.existingSecret "context" .context)) -}}
+{{- $quorum := include "zkd.tlsFiles" (dict "context" .context "side" "quorum") | fromJson -}}
+{{- if and (not $result.secret) $hasQuorumTls (not $quorum.passwords) (hasPrefix "/certs/quorum/" $quorum.truststore.path) -}}
+  {{- $_ := set $result "secret" $quorum.secret -}}
+  {{- $_ := set $result "authority" (base $quorum.truststore.path) -}}
+{{- end -}}
+{{- /* The servers' key would let the pod join the ensemble, so it gets that only on request, or if the servers demand it. */ -}}
+{{- $isDemanded := eq (lower (get .settings "admin.needClientAuth")) "true" -}}
+{{- set $result "certificate" (and $result.enabled $tls.clientCertificate (or $tls.enabled $isDemanded)) | toJson -}}
+{{- end -}}

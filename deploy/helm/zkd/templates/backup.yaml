@@ -4,6 +4,7 @@
 {{- $name := printf "%s-backup" (include "zkd.fullname" . | trunc 56 | trimSuffix "-") -}}
 {{- $metadata := dict "context" . "name" $name "component" "backup" -}}
 {{- $volume := $backup.persistence -}}
+{{- $tls := include "zkd.backupTls" (dict "context" . "settings" (include "zkd.newServer" . | fromJson).settings) | fromJson -}}
 {{- $account := default (ternary $name "default" $backup.serviceAccount.create) $backup.serviceAccount.name -}}
 {{- $variables := list (dict "name" "RUST_LOG" "value" (lower .Values.logLevel)) -}}
 {{- with $backup.auth.existingSecret -}}
@@ -76,7 +77,7 @@ spec:
             - {{ default "/backups/zkd" (include "zkd.render" (dict "value" $backup.location "context" .)) | quote }}
             - --continuous
             {{- range $ordinal := until (int .Values.replicaCount) }}
-            - --server={{ ternary "https" "http" $backup.tls.enabled }}://{{ include "zkd.podHost" (dict "context" $ "ordinal" $ordinal) }}:{{ int $.Values.containerPorts.adminServer }}
+            - --server={{ ternary "https" "http" $tls.enabled }}://{{ include "zkd.podHost" (dict "context" $ "ordinal" $ordinal) }}:{{ int $.Values.containerPorts.adminServer }}
             {{- end }}
             - {{ printf "--snapshot-every=%s" $backup.snapshotEvery | quote }}
             {{- with $backup.keep }}
@@ -88,9 +89,9 @@ spec:
             {{- range $backup.recipients }}
             - {{ printf "--recipient=%s" . | quote }}
             {{- end }}
-            {{- if $backup.tls.enabled }}
-            - --cacert=/certs/ca.crt
-            {{- if $backup.tls.clientCertificate }}
+            {{- if $tls.enabled }}
+            - --cacert=/certs/{{ $tls.authority }}
+            {{- if $tls.certificate }}
             - --cert=/certs/tls.crt
             - --key=/certs/tls.key
             {{- end }}
@@ -116,7 +117,7 @@ spec:
             - name: backups
               mountPath: /backups
             {{- end }}
-            {{- if $backup.tls.enabled }}
+            {{- if $tls.enabled }}
             - name: certificates
               mountPath: /certs
               readOnly: true
@@ -129,9 +130,12 @@ spec:
           persistentVolumeClaim:
             claimName: {{ default $name (include "zkd.render" (dict "value" $volume.existingClaim "context" .)) }}
         {{- end }}
-        {{- if $backup.tls.enabled }}
+        {{- if $tls.enabled }}
         - name: certificates
           secret:
-            secretName: {{ default (include "zkd.tlsSecret" (dict "context" . "side" "quorum")) (include "zkd.render" (dict "value" $backup.tls.existingSecret "context" .)) }}
+            secretName: {{ $tls.secret }}
+            {{- if not $tls.certificate }}
+            items: [{key: {{ $tls.authority }}, path: {{ $tls.authority }}}]
+            {{- end }}
         {{- end }}
 {{- end }}
