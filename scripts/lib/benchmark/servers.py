@@ -192,7 +192,9 @@ class Server(base.Server):
     def enable_admin(self, ports):
         """Enables the admin server and its `snapshot` command from the next start on."""
         self.extra |= {"admin.enableServer": "true", "admin.serverAddress": "127.0.0.1", "admin.serverPort": free_port(ports),
-                       "admin.snapshot.enabled": "true", "admin.rateLimiterIntervalInMS": 1}
+                       "admin.snapshot.enabled": "true", "admin.rateLimiterIntervalInMS": 1,
+                       # Apache ignores this key, and admits the caller by the ACL of /.
+                       "admin.operators": "ip:127.0.0.1"}
 
     def take_snapshot(self):
         """Returns when a new snapshot is on disk."""
