@@ -103,7 +103,7 @@ fn begin_own(
 type Served = Either<ConnectionIo, Pin<Box<dyn Future<Output = ()> + Send>>>;
 
 /// Performs the TLS handshake, if the client begins one, and serves the connection. The id of the client's certificate
-/// becomes an identity (SC-06).
+/// becomes an identity (SC-06). The connection is closed if the CA revokes that certificate.
 async fn serve_with_tls(
     context: Arc<ClientContext>,
     group: Arc<ConnectionGroup>,
@@ -127,7 +127,13 @@ async fn serve_with_tls(
             if !stream.is_secure() {
                 count_plaintext(&context, connection.address());
             }
-            ConnectionIo::new(context, group, connection, stream).await;
+            let mut revocation = stream.revocation();
+            // Dropping a `ConnectionIo` closes the connection.
+            tokio::select! {
+                biased;
+                () = revocation.revoked() => {}
+                () = ConnectionIo::new(context, group, connection, stream) => {}
+            }
         }
         Err(error) => {
             match error.kind() {

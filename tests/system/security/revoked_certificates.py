@@ -1,14 +1,16 @@
 """Does zkd refuse revoked certificates as Apache ZooKeeper 3.9 does (ssl.crl, ssl.ocsp, and ssl.quorum.*)?
 
-    tests/system/run security/revoked_certificates.py --zkd target/release/zkd [--only clients|servers|shells]
+    tests/system/run security/revoked_certificates.py --zkd target/release/zkd [--only clients|servers|outage|open|shells]
 
     clients   Clients with valid, revoked and unknown certificates, whose revocation lists and OCSP responders answer or not,
               connect to both kinds of servers.
     servers   A server whose certificate was revoked cannot join an ensemble of zkd and Apache.
     outage    A certificate is revoked in the list while its OCSP responder is down.
+    open      Open connections of clients and of a leader end when their certificates are revoked. Others stay, even if their
+              list is gone.
     shells    `zkd cli` and Apache's shell connect to servers with such certificates (zookeeper.ssl.crl, zookeeper.ssl.ocsp).
 
-Revocation lists and OCSP answers are openssl's. Takes about two minutes.
+Revocation lists and OCSP answers are openssl's. Takes about three minutes.
 """
 import concurrent.futures
 import contextlib
@@ -174,6 +176,54 @@ def check_servers(binary, authority):
     return "a server with a revoked certificate cannot join zkd and Apache, and status notices a missing list"
 
 
+def check_open_connections(binary, authority):
+    """No connection is opened between the revocation and its effect, so each server has to ask by itself."""
+    lists, ocsp = [authority.address + "open.crl"], [authority.address + "ocsp"]
+    clients = {
+        "listed": authority.issue_revocable("listed", lists),
+        "reported": authority.issue_revocable("reported", [], ocsp),
+        "untouched": authority.issue_revocable("untouched", lists, ocsp),
+        "list-gone": authority.issue_revocable("list-gone", [authority.address + "gone.crl"]),
+    }
+    authority.publish_list("open.crl")
+    authority.publish_list("gone.crl")
+
+    def stores(number):
+        pem = authority.issue_revocable("member-%d" % number, lists, alternative_names="DNS:" + host_name(number))
+        return store_settings(pem, authority.pem, "ssl.quorum.")
+
+    port = reserve_port()
+    # These clients ask for no session.
+    settings = {"secureClientPort": str(port), "ssl.ocsp": "true", "nio.sessionlessCnxnTimeout": "600000",
+                **store_settings(clients["untouched"], authority.pem)}
+    ensemble = TlsEnsemble(zkd(binary), stores, extra={"ssl.quorum.crl": "true"})
+    with ensemble, zkd(binary)(extra=settings) as server, contextlib.ExitStack() as stack:
+        ensemble.wait_for_roles()
+        leader, followers = ensemble.leader(), ensemble.followers()
+        sockets = {}
+        for name, pem in clients.items():
+            tls = client_context(authority, pem)
+            sockets[name] = stack.enter_context(tls.wrap_socket(socket.create_connection(("127.0.0.1", port), 2 * SOCKET_SECONDS)))
+            # The server checks a certificate after the handshake. This response shows that it has the status.
+            assert verdict(port, tls) == ACCEPTED, name
+
+        os.remove(os.path.join(authority.public, "gone.crl"))
+        for name in ("listed", "reported", "member-%d" % leader.number):
+            authority.set_status(name, "R")
+        authority.publish_list("open.crl")
+        for name in ("listed", "reported"):
+            with contextlib.suppress(ConnectionError, ssl.SSLError):
+                assert sockets[name].recv(1) == b"", name
+            assert "closing its connections reason=the certificate CN=%s " % name in server.log_text(), server.log_text()
+        wait_until(lambda: "cannot refresh a CRL or OCSP response" in server.log_text(), "the missing list is not noticed")
+        ensemble.wait_for_no_service([leader])
+        ensemble.wait_for_roles(followers)
+        for name in ("untouched", "list-gone"):
+            sockets[name].sendall(b"ruok")
+            assert sockets[name].recv(4) == b"imok", name
+    return "a revocation closes the open connections of clients and of a leader, and a missing list closes none"
+
+
 def shell_verdict(command, flags):
     """Whether a shell accepts the server, and its errors."""
     code, output, errors = run(command, flags)
@@ -215,8 +265,10 @@ def main():
     with tempfile.TemporaryDirectory(prefix="zk-test-") as directory:
         # The members cannot reach this program's loopback address.
         authority = RevokingAuthority(directory, router_address(1))
+        parts = {"clients": check_clients, "servers": check_servers, "shells": check_shells, "outage": check_outage,
+                 "open": check_open_connections}
         try:
-            run_parts({"clients": check_clients, "servers": check_servers, "shells": check_shells, "outage": check_outage}, args.only, args.zkd, authority)
+            run_parts(parts, args.only, args.zkd, authority)
         finally:
             authority.close()
     return 0

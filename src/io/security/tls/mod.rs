@@ -35,7 +35,7 @@ use std::sync::atomic::Ordering::Relaxed;
 pub(crate) use handshake_errors::explain_for_client;
 pub use handshake_errors::{certificate_fault, is_refusal};
 use parking_lot::RwLock;
-use rustls::pki_types::{ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
 use zkd_core::config::{ClientAuth, ClientIdentity, ConfiguredFile, TlsSettings};
 use zkd_core::metrics::Warning;
@@ -53,6 +53,7 @@ pub(crate) use self::peer_certificate::PeerCertificate;
 pub use self::quorum_tls::QuorumTls;
 use self::renewal::Objection;
 pub use self::renewal::PeerDemands;
+pub use self::revocation::RevocationWatch;
 use self::revocation::{RevocationChecks, RevocationConfig};
 use self::stream::{CalledMember, OutgoingTls};
 pub(crate) use self::stream::{ReadSide, WriteSide};
@@ -105,7 +106,7 @@ pub struct Tls {
     /// Why a new handshake would refuse the certificates in use.
     refused: RwLock<Option<Warning>>,
     /// `None` if revoked certificates are accepted.
-    revocation: Option<RevocationChecks>,
+    revocation: Option<Arc<RevocationChecks>>,
     members: MemberIdentities,
     last_refusal: LastRefusal,
 }
@@ -180,7 +181,8 @@ impl Tls {
         key_stores::log_warnings(&current.warnings);
         let config = purpose.revocation_config(settings);
         let revocation = config.zip(current.verifier.as_ref());
-        let revocation = revocation.map(|(config, verifier)| RevocationChecks::new(config, verifier.algorithms()));
+        let revocation =
+            revocation.map(|(config, verifier)| Arc::new(RevocationChecks::new(config, verifier.algorithms())));
         Ok(Self {
             settings: settings.clone(),
             purpose,
@@ -287,7 +289,7 @@ impl Tls {
     }
 
     /// The x509 id of the certificate that the other side has presented, if these settings trust it. The handshake may have been
-    /// made with other settings.
+    /// made with other settings. From then on, [`Stream::revocation`] reports a revocation that these settings would check for.
     pub async fn trusted_client_id(&self, stream: &Stream) -> Option<String> {
         stream.certificate()?;
         if let Err(reason) = self.check_caller(stream).await {
@@ -308,7 +310,21 @@ impl Tls {
     /// Checks that the certificates of an incoming connection are trusted, and that their CAs have not revoked them.
     async fn check_caller(&self, stream: &Stream) -> io::Result<()> {
         let verifier = self.current.read().verifier.clone();
-        check_path(verifier.as_deref(), self.revocation.as_ref(), stream, ShownBy::Client).await
+        self.check_and_watch(verifier.as_deref(), stream, ShownBy::Client).await
+    }
+
+    /// Checks the other side's certificates, and keeps checking them for [`Stream::revocation`].
+    async fn check_and_watch(
+        &self,
+        verifier: Option<&CertificateVerifier>,
+        stream: &Stream,
+        shown_by: ShownBy,
+    ) -> io::Result<()> {
+        let path = check_path(verifier, self.revocation.as_deref(), stream, shown_by).await?;
+        if let Some(checks) = &self.revocation {
+            stream.set_revocation(checks.watch(path));
+        }
+        Ok(())
     }
 
     /// Performs the handshake on an incoming connection.
@@ -337,26 +353,26 @@ impl Tls {
         let outgoing = OutgoingTls { config, verifier: Arc::clone(&verifier), member: Some(member) };
         let stream = outgoing.connect(name, socket).await?;
         if self.revocation.is_some() {
-            check_path(Some(&verifier), self.revocation.as_ref(), &stream, ShownBy::Server).await?;
+            self.check_and_watch(Some(&verifier), &stream, ShownBy::Server).await?;
         }
         Ok(stream)
     }
 }
 
-/// Checks that the other side's certificates are trusted and, if `revocation` is given, not revoked.
+/// Checks that the other side's certificates are trusted and, if `revocation` is given, not revoked. Returns their trust path.
 async fn check_path(
     verifier: Option<&CertificateVerifier>,
     revocation: Option<&RevocationChecks>,
     stream: &Stream,
     shown_by: ShownBy,
-) -> io::Result<()> {
+) -> io::Result<Vec<CertificateDer<'static>>> {
     let refuse = |reason| io::Error::new(io::ErrorKind::PermissionDenied, reason);
     let verifier = verifier.ok_or_else(|| refuse("no certificates are trusted".into()))?;
     let path = verifier.path(stream.certificates(), UnixTime::now(), shown_by).map_err(handshake_errors::refused)?;
-    match revocation {
-        Some(checks) => checks.check(&path).await.map_err(|error| refuse(Box::<dyn Error + Send + Sync>::from(error))),
-        None => Ok(()),
+    if let Some(checks) = revocation {
+        checks.check(&path).await.map_err(|error| refuse(Box::<dyn Error + Send + Sync>::from(error)))?;
     }
+    Ok(path)
 }
 
 fn store_files(settings: &TlsSettings) -> WatchedFiles {

@@ -6,15 +6,17 @@ use parking_lot::Mutex;
 use zkd_core::replication::zab::CertifiedHosts;
 use zkd_core::wire::ids::Sid;
 
-use super::OwnCertificate;
+use super::{OwnCertificate, RevocationWatch};
 
 /// The certificate of the server at the other end of a connection. The default stands for none.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerCertificate {
     /// The hosts that it has proved; `None` if hosts are not verified.
     pub(crate) hosts: Option<CertifiedHosts>,
-    /// What revocations go by.
+    /// What the revocations of `zkd cert revoke` go by.
     pub(super) identity: Option<OwnCertificate>,
+    /// Tells when its CA revokes it.
+    pub(super) revocation: RevocationWatch,
     /// Whether the other server presents this certificate when it calls. It may have one for each direction.
     pub(super) is_for_calls: bool,
 }

@@ -167,6 +167,7 @@ impl QuorumTls {
         let certificate = PeerCertificate {
             hosts: self.caller_check.map(|_| certified_hosts(der)),
             identity: identity_kind.and_then(|kind| OwnCertificate::read(der, kind)),
+            revocation: stream.revocation(),
             is_for_calls: caller == Caller::OtherServer || tls.settings.client_key_store.location.is_none(),
         };
         self.check_revocations(&certificate)?;
@@ -190,8 +191,18 @@ impl QuorumTls {
         Err(io::Error::new(io::ErrorKind::PermissionDenied, reason))
     }
 
-    /// Fails as soon as the certificate of an open connection is revoked.
+    /// Fails as soon as the certificate of an open connection is revoked, by its CA or by `zkd cert revoke`.
     pub(crate) async fn until_revoked(&self, certificate: &PeerCertificate) -> io::Result<()> {
+        let mut by_authority = certificate.revocation.clone();
+        tokio::select! {
+            () = by_authority.revoked() => {
+                Err(io::Error::new(io::ErrorKind::PermissionDenied, "the other server's certificate was revoked by its CA"))
+            }
+            revoked = self.until_revoked_in_database(certificate) => revoked,
+        }
+    }
+
+    async fn until_revoked_in_database(&self, certificate: &PeerCertificate) -> io::Result<()> {
         if certificate.identity.is_none() {
             return std::future::pending().await;
         }

@@ -15,7 +15,7 @@ use super::{Purpose, Tls};
 impl Tls {
     /// Verifies this server's certificates as a member with the same settings does.
     pub(super) async fn check_as_member(&self) {
-        let checks = self.revocation.as_ref();
+        let checks = self.revocation.as_deref();
         let mut warning = self.member_refusal(checks).await.map(|reason| Warning::RefusedByServers { reason });
         if warning.is_none()
             && let Some(uncached) = checks.and_then(RevocationChecks::after_restart)

@@ -3,7 +3,7 @@
 use std::io::{self, IoSlice, Write};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -22,6 +22,7 @@ use super::certificate_path::{CertificateFault, ShownBy};
 use super::frame_ends::FrameEnds;
 use super::handshake_errors::{explain, is_refusal, with_fault, with_own_fault};
 use super::last_refusal::LastRefusal;
+use super::revocation::RevocationWatch;
 use super::verifier::CertificateVerifier;
 
 /// When this side ends a connection, how long the other side may take to end it as well.
@@ -47,6 +48,8 @@ pub struct SecureStream {
     /// Set if this side has initiated the connection. With TLS 1.3, it learns only by reading that its certificate was refused.
     outgoing: Option<OutgoingTls>,
     frames: FrameEnds,
+    /// Set once the other side's certificate has passed a revocation check.
+    revocation: OnceLock<RevocationWatch>,
 }
 
 /// How this side connects, and what it needs to explain a refusal.
@@ -110,7 +113,7 @@ impl Stream {
 
 impl SecureStream {
     fn new(io: TlsStream<TcpStream>, outgoing: Option<OutgoingTls>) -> Box<Self> {
-        Box::new(Self { io, outgoing, frames: FrameEnds::default() })
+        Box::new(Self { io, outgoing, frames: FrameEnds::default(), revocation: OnceLock::new() })
     }
 
     fn poll_write_frames(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
@@ -236,6 +239,23 @@ impl Stream {
     #[must_use]
     pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
         self.certificates().first()
+    }
+
+    /// Tells when a CA revokes the other side's certificate. It never does unless that certificate has passed a revocation check,
+    /// in the handshake or in [`Tls::trusted_client_id`](super::Tls::trusted_client_id).
+    #[must_use]
+    pub fn revocation(&self) -> RevocationWatch {
+        match self {
+            Self::Plain(_) | Self::Local(_) => RevocationWatch::default(),
+            Self::Tls(stream) => stream.revocation.get().cloned().unwrap_or_default(),
+        }
+    }
+
+    /// Only the first call has an effect. No port checks a certificate with more than one set of revocation settings.
+    pub(super) fn set_revocation(&self, watch: RevocationWatch) {
+        if let Self::Tls(stream) = self {
+            stream.revocation.get_or_init(|| watch);
+        }
     }
 
     /// Whether the other side's certificate is valid for this name or address.

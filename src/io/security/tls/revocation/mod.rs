@@ -2,12 +2,13 @@
 //!
 //! As in Java, every certificate of a path is checked except the trust anchor, and a certificate is rejected if its status cannot
 //! be determined. The checks run after the handshake and before the connection is used, so the URLs come from certificates that a
-//! trusted CA has signed, and other connections do not wait.
+//! trusted CA has signed, and other connections do not wait. [`watch`] repeats them for as long as a certificate is in use.
 
 mod answer_cache;
 mod http_fetch;
 mod list;
 mod ocsp;
+mod watch;
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,10 +23,12 @@ use x509_parser::oid_registry::OID_PKIX_ACCESS_DESCRIPTOR_OCSP;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use zkd_core::config::TlsSettings;
 
-use self::answer_cache::{Question, ResponseCache};
+use self::answer_cache::{Occasion, Question, ResponseCache};
 use self::http_fetch::{FetchRequest, FetchResponse, fetch};
 use self::list::RevocationList;
 use self::ocsp::{CertificateStatus, StatusQuestion};
+pub use self::watch::RevocationWatch;
+use self::watch::WatchedPaths;
 use super::certificate_names;
 use crate::workers::BLOCKING;
 
@@ -36,7 +39,7 @@ const STATUS_BYTES_MAX: usize = 64 << 10;
 /// A response or a failure is cached for this long before the URL is fetched again, as Java does with CRLs. If that fetch fails,
 /// an older response is used as long as it is valid.
 const ASK_AGAIN: Duration = Duration::from_secs(30);
-/// How many CRLs and how many OCSP statuses are cached.
+/// How many CRLs and how many OCSP statuses are cached before those that are no longer in use are evicted.
 const LISTS_MAX: usize = 100;
 const STATUSES_MAX: usize = 10_000;
 /// The maximum number of CRL URLs that are tried for one certificate.
@@ -63,12 +66,18 @@ pub(super) struct RevocationConfig {
     asks_responders: bool,
     /// The settings that disable the checks, for messages.
     off_switch: &'static str,
+    /// [`ASK_AGAIN`], except in tests.
+    ask_again: Duration,
 }
 
 impl RevocationConfig {
     /// `None` if the settings ask for no checks.
     pub(super) fn new(settings: &TlsSettings, off_switch: &'static str) -> Option<Self> {
-        (settings.crl || settings.ocsp).then_some(Self { asks_responders: settings.ocsp, off_switch })
+        (settings.crl || settings.ocsp).then_some(Self {
+            asks_responders: settings.ocsp,
+            off_switch,
+            ask_again: ASK_AGAIN,
+        })
     }
 }
 
@@ -78,6 +87,7 @@ pub(super) struct RevocationChecks {
     algorithms: WebPkiSupportedAlgorithms,
     lists: ResponseCache<RevocationList>,
     statuses: ResponseCache<CertificateStatus>,
+    watched: WatchedPaths,
 }
 
 impl fmt::Debug for RevocationChecks {
@@ -98,8 +108,9 @@ struct ResponderStatus {
 
 impl RevocationChecks {
     pub(super) fn new(config: RevocationConfig, algorithms: WebPkiSupportedAlgorithms) -> Self {
-        let (lists, statuses) = (ResponseCache::new(LISTS_MAX, ASK_AGAIN), ResponseCache::new(STATUSES_MAX, ASK_AGAIN));
-        Self { config, algorithms, lists, statuses }
+        let lists = ResponseCache::new(LISTS_MAX, config.ask_again);
+        let statuses = ResponseCache::new(STATUSES_MAX, config.ask_again);
+        Self { config, algorithms, lists, statuses, watched: WatchedPaths::default() }
     }
 
     /// The checks of a restarted server, which has no cache. `None` while every address responds, because then they agree with these.
@@ -112,25 +123,34 @@ impl RevocationChecks {
     /// # Errors
     /// When a certificate was revoked, or its status cannot be determined.
     pub(super) async fn check(&self, path: &[CertificateDer<'static>]) -> Result<(), RevocationError> {
-        let checking_since = Instant::now();
+        let occasion = Occasion::Handshake(Instant::now());
         // As in Java, the trusted CA's own list comes first.
-        for (at, pair) in path.windows(2).enumerate().rev() {
-            let [certificate, issuer] = pair else { continue };
-            let signs_lists = at + 2 == path.len() || may_sign_lists(issuer);
-            let name = || describe(certificate);
-            match self.status(certificate, issuer, signs_lists, checking_since).await {
-                Ok(Some((when, address))) if when <= now_s() => {
-                    return Err(RevocationError::Revoked { certificate: name(), when: date(when), address });
-                }
-                Ok(_) => {}
-                Err(reasons) => {
-                    let setting = self.config.off_switch;
-                    let reasons = reasons.join("; ");
-                    return Err(RevocationError::Undetermined { certificate: name(), reasons, setting });
-                }
-            }
+        for at in (1..path.len()).rev() {
+            self.check_issued_by(path, at, occasion).await?;
         }
         Ok(())
+    }
+
+    /// Checks the certificate that `path[issuer_at]` has signed.
+    async fn check_issued_by(
+        &self,
+        path: &[CertificateDer<'static>],
+        issuer_at: usize,
+        occasion: Occasion,
+    ) -> Result<(), RevocationError> {
+        let (certificate, issuer) = (&path[issuer_at - 1], &path[issuer_at]);
+        let signs_lists = issuer_at + 1 == path.len() || may_sign_lists(issuer);
+        match self.status(certificate, issuer, signs_lists, occasion).await {
+            Ok(Some((when, address))) if when <= now_s() => {
+                Err(RevocationError::Revoked { certificate: describe(certificate), when: date(when), address })
+            }
+            Ok(_) => Ok(()),
+            Err(reasons) => Err(RevocationError::Undetermined {
+                certificate: describe(certificate),
+                reasons: reasons.join("; "),
+                setting: self.config.off_switch,
+            }),
+        }
     }
 
     async fn status(
@@ -138,7 +158,7 @@ impl RevocationChecks {
         certificate: &[u8],
         issuer: &[u8],
         signs_lists: bool,
-        checking_since: Instant,
+        occasion: Occasion,
     ) -> Result<RevocationStatus, Vec<String>> {
         let Ok((_, certificate)) = X509Certificate::from_der(certificate) else {
             return Err(vec!["it is invalid".to_owned()]);
@@ -146,13 +166,10 @@ impl RevocationChecks {
         let mut reasons = Vec::new();
         if self.config.asks_responders {
             let has_list = signs_lists && self.has_list(&distribution_points(&certificate), issuer);
-            match self.ask_responder(&certificate, issuer, has_list, checking_since).await {
+            match self.ask_responder(&certificate, issuer, has_list, occasion).await {
                 // A response may be valid for days, and a CRL may know better by now.
                 Ok(ResponderStatus { status: None, is_old: true }) if signs_lists => {
-                    return Ok(self
-                        .search_lists(&certificate, issuer, true, checking_since, &mut reasons)
-                        .await
-                        .flatten());
+                    return Ok(self.search_lists(&certificate, issuer, true, occasion, &mut reasons).await.flatten());
                 }
                 Ok(ResponderStatus { status, .. }) => return Ok(status),
                 Err(reason) => reasons.push(reason),
@@ -162,7 +179,7 @@ impl RevocationChecks {
             reasons.push("its issuer is not allowed to sign revocation lists".to_owned());
             return Err(reasons);
         }
-        self.search_lists(&certificate, issuer, false, checking_since, &mut reasons).await.ok_or(reasons)
+        self.search_lists(&certificate, issuer, false, occasion, &mut reasons).await.ok_or(reasons)
     }
 
     async fn ask_responder(
@@ -170,14 +187,14 @@ impl RevocationChecks {
         certificate: &X509Certificate<'_>,
         issuer: &[u8],
         has_fallback: bool,
-        checking_since: Instant,
+        occasion: Occasion,
     ) -> Result<ResponderStatus, String> {
         let address = responder(certificate).ok_or("it names no OCSP responder")?;
         let question = StatusQuestion::new(certificate, issuer).ok_or("its issuer's certificate is invalid")?;
         let request = question.encode().ok_or("its serial number is invalid")?;
         let (asked, key, algorithms) = (address.to_owned(), [&request, issuer].concat(), self.algorithms);
         let status =
-            self.statuses.get(Question { address, subject: &key, has_fallback, checking_since }, move |_| async move {
+            self.statuses.get(Question { address, subject: &key, has_fallback, occasion }, move |_| async move {
                 let FetchResponse::New { body, .. } =
                     fetch(&asked, FetchRequest::Ocsp(request), STATUS_BYTES_MAX).await?
                 else {
@@ -198,7 +215,7 @@ impl RevocationChecks {
         certificate: &X509Certificate<'_>,
         issuer: &[u8],
         has_old_status: bool,
-        checking_since: Instant,
+        occasion: Occasion,
         reasons: &mut Vec<String>,
     ) -> Option<RevocationStatus> {
         let points = distribution_points(certificate);
@@ -207,7 +224,7 @@ impl RevocationChecks {
         }
         for (at, &(address, point)) in points.iter().enumerate() {
             let has_fallback = has_old_status || self.has_list(&points[at + 1..], issuer);
-            let list = self.list(Question { address, subject: issuer, has_fallback, checking_since }).await;
+            let list = self.list(Question { address, subject: issuer, has_fallback, occasion }).await;
             match list.and_then(|list| list.revocation_s(certificate, point)) {
                 Ok(when) => return Some(when.map(|when| (when, address.to_owned()))),
                 Err(reason) => reasons.push(format!("{address}: {reason}")),
@@ -326,3 +343,5 @@ pub(super) fn date(seconds: i64) -> String {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod watch_tests;

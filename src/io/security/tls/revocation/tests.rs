@@ -7,7 +7,7 @@ use rustls::crypto::aws_lc_rs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use super::answer_cache::Expires;
+use super::answer_cache::{Expires, RECHECK_FETCHES_MAX};
 use super::*;
 use crate::security::tls::key_stores::read_pem;
 
@@ -155,7 +155,7 @@ impl Expires for Valid {
 }
 
 fn about(subject: &[u8]) -> Question<'_> {
-    Question { address: "a", subject, has_fallback: false, checking_since: Instant::now() }
+    Question { address: "a", subject, has_fallback: false, occasion: Occasion::Handshake(Instant::now()) }
 }
 
 #[tokio::test]
@@ -251,8 +251,41 @@ async fn several_silent_addresses_together_leave_time_for_the_handshake() {
     let cache = ResponseCache::new(10, Duration::ZERO);
     let checking_since = Instant::now();
     for subject in [b"1", b"2", b"3", b"4"] {
-        let question = Question { has_fallback: true, checking_since, ..about(subject) };
+        let question = Question { has_fallback: true, occasion: Occasion::Handshake(checking_since), ..about(subject) };
         assert!(ask_silent(&cache, question, 4100).await.expect("a limited wait").is_err());
     }
     assert!(checking_since.elapsed() < Duration::from_secs(9));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rechecks_hold_few_sockets_at_a_silent_address_and_delay_nobody_else() {
+    let cache = ResponseCache::<Valid>::new(1000, ASK_AGAIN);
+    let fetches = AtomicUsize::new(0);
+    let subjects: Vec<_> = (0..=u8::MAX).map(|subject| [subject]).collect();
+    let rechecks = subjects.iter().map(|subject| {
+        cache.get(Question { occasion: Occasion::Recheck, ..about(subject) }, |_| {
+            fetches.fetch_add(1, SeqCst);
+            std::future::pending()
+        })
+    });
+    let began = Instant::now();
+    futures_util::future::join_all(rechecks).await;
+    assert_eq!(fetches.load(SeqCst), RECHECK_FETCHES_MAX);
+    assert!(began.elapsed() < Duration::from_secs(5), "all have time to ask a CRL instead");
+
+    ask_quick(&cache).await;
+    let elsewhere = Question { address: "b", occasion: Occasion::Recheck, ..about(b"") };
+    assert!(cache.get(elsewhere, |_| async { Ok(Arc::new(Valid(true))) }).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_cache_evicts_only_what_is_no_longer_in_use() {
+    let cache = ResponseCache::new(2, ASK_AGAIN);
+    let ask = async |subject: u8| cache.get(about(&[subject]), |_| async { Ok(Arc::new(Valid(true))) }).await.is_ok();
+    let cached = || (0..10).filter(|subject| cache.has_valid("a", &[*subject])).collect::<Vec<_>>();
+    assert!(ask(0).await && ask(1).await && ask(2).await && ask(3).await);
+    assert_eq!(cached(), [0, 1, 2, 3]);
+    tokio::time::sleep(4 * ASK_AGAIN).await;
+    assert!(ask(1).await && ask(4).await);
+    assert_eq!(cached(), [1, 4]);
 }
