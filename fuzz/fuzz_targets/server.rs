@@ -32,6 +32,7 @@ impl Server {
         let database = Database::new(tree, BTreeMap::new(), Zxid::ZERO, Arc::clone(&auth));
         let database: SharedDatabase = Arc::new(RwLock::new(database));
         let rules = PeerConfig {
+            generated_secret: None,
             sid: Sid(1),
             settings: Arc::new(Config {
                 tick_ms: 2000,

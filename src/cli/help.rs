@@ -14,7 +14,7 @@ pub(super) const GROUPS: [CommandGroup; 7] = [
     CommandGroup { title: "Commands to read and write znodes", commands: &["cli", "export", "import"] },
     CommandGroup {
         title: "Commands to monitor and measure",
-        commands: &["status", "top", "trace", "session", "probe", "bench"],
+        commands: &["status", "console", "top", "trace", "session", "probe", "bench"],
     },
     CommandGroup {
         title: "Commands to change a running ensemble",

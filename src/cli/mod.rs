@@ -17,8 +17,8 @@ use zkd_io::terminal::{INVOCATION_ERROR, exit_code, print_error_line};
 use zkd_server::hidden_settings;
 use zkd_tools::apache::{container, script, script_names, shell};
 use zkd_tools::{
-    access, app, backup, bench, cert, config, init, leader, log, member, migrate, probe, rebalance, recover, reload,
-    restore, session, snapshot, status, top, trace, transfer,
+    access, app, backup, bench, cert, config, console, init, leader, log, member, migrate, probe, rebalance, recover,
+    reload, restore, session, snapshot, status, top, trace, transfer,
 };
 
 /// zkd's release, and the commit that it was built from. Only this crate knows the commit, so a new one compiles no other.
@@ -62,6 +62,8 @@ enum Tool {
     Access(access::AccessArgs),
     /// Show the ensemble's members and health.
     Status(status::StatusArgs),
+    /// Print a link that logs you in to the web console.
+    Console(console::ConsoleArgs),
     /// Show the ensemble's busiest clients and paths, largest znodes and slow requests.
     Top(top::TopArgs),
     /// Stream reads, writes and watch events below a path.
@@ -186,6 +188,7 @@ fn run_tool(tool: Tool) -> ExitCode {
         Tool::Access(args) => exit_code(access::run(&args)),
         Tool::Config(args) => exit_code(config::run(&args)),
         Tool::Status(args) => status::run(&args),
+        Tool::Console(args) => exit_code(console::run(&args)),
         Tool::Top(args) => exit_code(top::run(&args)),
         Tool::Trace(args) => exit_code(trace::run(&args)),
         Tool::Session(args) => exit_code(session::run(&args)),

@@ -73,6 +73,9 @@ enum SettingsCommand {
         /// The key.
         #[arg(id = "setting", value_name = "KEY")]
         key: String,
+        /// Proceed even if a password or an operator in a member's zoo.cfg applies again, or if a value of sessionSecret is dropped.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         change: SettingsChangeArgs,
     },
@@ -135,9 +138,9 @@ pub fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
                 Ok(SetSetting { key: key.clone(), value, force: *force, dry_run: change.dry_run })
             })
         }
-        SettingsCommand::Unset { key, change } => {
-            send(&change.connect, |_| Ok(UnsetSetting { key: bare_key(key)?.to_owned(), dry_run: change.dry_run }))
-        }
+        SettingsCommand::Unset { key, force, change } => send(&change.connect, |_| {
+            Ok(UnsetSetting { key: bare_key(key)?.to_owned(), force: *force, dry_run: change.dry_run })
+        }),
         SettingsCommand::Password { from, force, change } => change_password(from.as_ref(), *force, change),
         SettingsCommand::Adopt { keys, member, discard, change } => {
             let request = AdoptProtections { keys: keys.clone(), discard: *discard, dry_run: change.dry_run };

@@ -14,6 +14,7 @@ pub mod bench;
 pub mod cert;
 pub mod common;
 pub mod config;
+pub mod console;
 pub mod init;
 pub mod leader;
 pub mod log;

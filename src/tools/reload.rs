@@ -208,7 +208,7 @@ fn note_on_logins(servers: &[ServerReload]) -> &'static str {
     let mut applied = reloaded.filter_map(|server| server.report.as_ref()).flat_map(|report| &report.changes.applied);
     let is_login = |key: &str| is_secret(key) || key.starts_with("JAAS ") || key.contains("superUser");
     if applied.any(|change| change.old.is_some() && is_login(&change.key)) {
-        "Clients that are logged in keep their rights until they reconnect. To end a session now, use zkd session close.\n"
+        "Replaced logins of superusers and operators have lost their rights. Other clients stay logged in; to end a session, use zkd session close.\n"
     } else {
         ""
     }

@@ -1,6 +1,6 @@
 //! What all actions of the admin server have in common: rights, parameters and the audit log.
 
-use crate::support::{ADMIN_SERVER, Server, admin_address, ask_admin, eventually, zkd};
+use crate::support::{OPEN_ADMIN_SERVER, Server, admin_address, ask_admin, eventually, zkd};
 
 const CHANGES: [&str; 9] = [
     "leader_move",
@@ -19,7 +19,7 @@ const SUPER: &str = "DigestAuthenticationProvider.superDigest=super:598wB2h6sSpJ
 #[test]
 fn a_caller_on_another_machine_needs_a_login_and_is_audited() {
     let proxy = "IPAuthenticationProvider.usexforwardedfor=true\n";
-    let server = Server::standalone(&format!("{ADMIN_SERVER}{proxy}audit.enable=true\n"));
+    let server = Server::standalone(&format!("{OPEN_ADMIN_SERVER}{proxy}audit.enable=true\n"));
     let admin = admin_address(&server);
     for action in CHANGES.into_iter().chain(["sessions", "session", "trace"]) {
         assert_eq!(ask_admin(admin, "POST", action, "X-Forwarded-For: 192.0.2.7\r\n", b"").status, 401, "{action}");
@@ -35,7 +35,7 @@ fn a_caller_on_another_machine_needs_a_login_and_is_audited() {
 
 #[test]
 fn a_mistake_in_a_request_changes_nothing() {
-    let server = Server::standalone(&format!("{ADMIN_SERVER}audit.enable=true\n"));
+    let server = Server::standalone(&format!("{OPEN_ADMIN_SERVER}audit.enable=true\n"));
     let admin = admin_address(&server);
     for action in CHANGES {
         assert_eq!(ask_admin(admin, "GET", action, "", b"").status, 405, "{action}");
@@ -56,7 +56,7 @@ fn a_mistake_in_a_request_changes_nothing() {
 
 #[test]
 fn a_password_may_contain_a_space() {
-    let server = Server::standalone(&format!("{ADMIN_SERVER}{SUPER}"));
+    let server = Server::standalone(&format!("{OPEN_ADMIN_SERVER}{SUPER}"));
     let address = server.client_address().to_string();
     assert!(zkd(&["cli", "-server", &address, "setAcl", "/", "world:anyone:r"]).status.success());
     let reload = |login| zkd(&["reload", "--timeout", "20s", "--server", &address, "--auth", login]);

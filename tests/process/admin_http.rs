@@ -3,11 +3,11 @@
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 
-use crate::support::{ADMIN_SERVER, Client, EPHEMERAL, Server, admin_address, ask_admin, eventually};
+use crate::support::{Client, EPHEMERAL, OPEN_ADMIN_SERVER, Server, admin_address, ask_admin, eventually};
 
 /// Starts a server with an admin server. Returns the admin server's address.
 fn with_admin(lines: &str) -> (Server, SocketAddr) {
-    let server = Server::standalone(&format!("{ADMIN_SERVER}{lines}"));
+    let server = Server::standalone(&format!("{OPEN_ADMIN_SERVER}{lines}"));
     let address = admin_address(&server);
     (server, address)
 }
@@ -95,7 +95,7 @@ fn a_restore_ends_all_sessions_so_that_a_released_lock_does_not_come_back() {
 
 #[test]
 fn a_caller_that_closes_its_sending_side_gets_the_whole_response() {
-    let server = Server::standalone(ADMIN_SERVER);
+    let server = Server::standalone(OPEN_ADMIN_SERVER);
     for command in ["ruok", "mntr", "cons", "dump", "top"].repeat(10) {
         let mut stream = TcpStream::connect(admin_address(&server)).expect("connected");
         write!(stream, "GET /commands/{command} HTTP/1.1\r\nHost: x\r\n\r\n").expect("sent");

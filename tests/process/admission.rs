@@ -136,8 +136,11 @@ impl Trial {
         let first = &mut self.members[0];
         first.kill();
         first.launch();
+        let launched = std::time::Instant::now();
         eventually("member 1 serves, or says why not", || match first.mode() {
             Some(_) => Some(true),
+            // It also has no quorum until it has first heard from the caller.
+            None if launched.elapsed().as_secs() < 5 => None,
             None => status(first).1.contains("Server 1 does not serve clients: there is no quorum").then_some(false),
         })
     }
@@ -387,12 +390,12 @@ fn access_begins_with_what_anybody_can_do() {
                      authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n";
     let no_backups = "admin.snapshot.enabled=false\nadmin.restore.enabled=false\n";
     for (lines, expected) in [
-        ("", [true, true, true]),
-        ("enforce.auth.enabled=true\nenforce.auth.schemes=digest\n", [true, true, true]),
-        ("DigestAuthenticationProvider.enabled=false\n", [true, true, true]),
-        // As in Apache, every user of the host can download and restore the database.
-        (sasl_only, [false, true, true]),
-        (&format!("{sasl_only}{no_backups}admin.operators=x509:CN=ann\n"), [false, false, false]),
+        ("", [true, true, false]),
+        ("enforce.auth.enabled=true\nenforce.auth.schemes=digest\n", [true, true, false]),
+        (sasl_only, [false, false, false]),
+        // As in Apache, everybody can download and restore the database.
+        (&format!("{sasl_only}admin.backup.allowAnonymous=true\n"), [false, true, true]),
+        (&format!("{sasl_only}{no_backups}admin.backup.allowAnonymous=true\n"), [false, false, false]),
         (&format!("{sasl_only}admin.operators=ip:127.0.0.0/8\n"), [false, true, true]),
     ] {
         let server = Server::standalone(&format!("{ADMIN_SERVER}{lines}"));

@@ -20,11 +20,11 @@ use zkd_io::disk::{Directories, ReadOnlyDisk, load_database_until};
 use zkd_tools::backup::store::Location;
 use zkd_tools::common::offline::PointInTime;
 
-use crate::support::{self, ADMIN_SERVER, Client, Server, TIMEOUT, admin_address, ask_admin, binary, eventually};
+use crate::support::{self, Client, OPEN_ADMIN_SERVER, Server, TIMEOUT, admin_address, ask_admin, binary, eventually};
 
 /// A server with an admin server, whose port stays the same after a restart.
 pub(crate) fn with_admin() -> (Server, String) {
-    let lines = format!("{ADMIN_SERVER}admin.rateLimiterIntervalInMS=0\nsnapCount=500\npreAllocSize=64\n");
+    let lines = format!("{OPEN_ADMIN_SERVER}admin.rateLimiterIntervalInMS=0\nsnapCount=500\npreAllocSize=64\n");
     let server = Server::standalone(&lines);
     let address = admin_address(&server).to_string();
     (server, address)

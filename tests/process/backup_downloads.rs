@@ -7,7 +7,7 @@ use std::{fs, thread};
 use zkd_core::database::storage::txn_log::{LogReader, LogStep};
 use zkd_core::wire::ids::Zxid;
 
-use crate::support::{ADMIN_SERVER, Answer, Client, Ensemble, Server, admin_address, ask_admin, eventually};
+use crate::support::{Answer, Client, Ensemble, OPEN_ADMIN_SERVER, Server, admin_address, ask_admin, eventually};
 
 /// Without a limit on the rate of snapshots.
 const OFTEN: &str = "admin.rateLimiterIntervalInMS=0\n";
@@ -58,7 +58,7 @@ fn txns_after(address: SocketAddr, after: Zxid) -> Vec<Zxid> {
 
 #[test]
 fn a_backup_follows_the_log_while_clients_write() {
-    let server = Server::standalone(ADMIN_SERVER);
+    let server = Server::standalone(OPEN_ADMIN_SERVER);
     let address = admin_address(&server);
     let mut client = server.connect();
     let writer =
@@ -70,7 +70,7 @@ fn a_backup_follows_the_log_while_clients_write() {
         last = txns[txns.len() - 1];
     }
     writer.join().expect("all written");
-    assert!(txns.iter().map(|zxid| zxid.0).eq(1..=501));
+    assert!(txns.iter().map(|zxid| zxid.0).eq(1..=502));
 
     let answer = get(address, "txn_log?after=0x1f5&wait=1");
     assert_eq!((answer.status, answer.header("last_zxid")), (204, Some("0x1f5")));
@@ -78,7 +78,7 @@ fn a_backup_follows_the_log_while_clients_write() {
 
 #[test]
 fn the_end_of_a_long_file_is_found_without_reading_its_beginning() {
-    let server = Server::standalone(ADMIN_SERVER);
+    let server = Server::standalone(OPEN_ADMIN_SERVER);
     let (mut client, data) = (server.connect(), "x".repeat(100_000));
     client.create("/a", "").expect("created");
     let zxids: Vec<_> = (0..30).map(|_| Zxid(client.set("/a", &data).expect("set").mzxid)).collect();
@@ -91,7 +91,7 @@ fn the_end_of_a_long_file_is_found_without_reading_its_beginning() {
 
 #[test]
 fn a_waiting_request_is_answered_with_the_next_txn() {
-    let server = Server::standalone(ADMIN_SERVER);
+    let server = Server::standalone(OPEN_ADMIN_SERVER);
     let address = admin_address(&server);
     let mut client = server.connect();
     let waiting = thread::spawn(move || get(address, "txn_log?after=0x1&wait=60"));
@@ -101,7 +101,7 @@ fn a_waiting_request_is_answered_with_the_next_txn() {
 
 #[test]
 fn requests_that_no_log_can_answer_get_a_reason() {
-    let server = Server::standalone(&format!("{ADMIN_SERVER}IPAuthenticationProvider.usexforwardedfor=true\n"));
+    let server = Server::standalone(&format!("{OPEN_ADMIN_SERVER}IPAuthenticationProvider.usexforwardedfor=true\n"));
     let address = admin_address(&server);
     let cases = [
         ("txn_log", 400, "after is missing"),
@@ -116,14 +116,14 @@ fn requests_that_no_log_can_answer_get_a_reason() {
     }
     for command in ["snapshot", "snapshot_file", "txn_log?after=0x0"] {
         let answer = ask_admin(address, "GET", command, "X-Forwarded-For: 192.0.2.7\r\n", b"");
-        assert!(answer.status == 401 && answer.text().contains("from another machine"), "{command}");
+        assert!(answer.status == 401 && answer.text().contains("admin.operators=ip:192.0.2.7"), "{command}");
         assert_eq!(ask_admin(address, "POST", command, "", b"").status, 405, "{command}");
     }
 }
 
 #[test]
 fn a_broken_download_of_a_snapshot_can_continue() {
-    let server = Server::standalone(&format!("{ADMIN_SERVER}{OFTEN}"));
+    let server = Server::standalone(&format!("{OPEN_ADMIN_SERVER}{OFTEN}"));
     let address = admin_address(&server);
     let mut client = server.connect();
     client.create("/a", &"x".repeat(200_000)).expect("created");
@@ -148,7 +148,7 @@ fn a_broken_download_of_a_snapshot_can_continue() {
 
 #[test]
 fn after_a_purge_or_a_restore_the_log_no_longer_leads_on() {
-    let mut server = Server::standalone(&format!("{ADMIN_SERVER}{OFTEN}"));
+    let mut server = Server::standalone(&format!("{OPEN_ADMIN_SERVER}{OFTEN}"));
     let address = admin_address(&server);
     let mut client = server.connect();
     let snapshots: Vec<_> = (0..5)
@@ -161,7 +161,7 @@ fn after_a_purge_or_a_restore_the_log_no_longer_leads_on() {
     let last = Zxid(client.get("/last").expect("there").1.czxid);
     assert_eq!(txns_after(address, Zxid::ZERO).last(), Some(&last));
     server.stop();
-    server.configure(&format!("{ADMIN_SERVER}{OFTEN}autopurge.purgeInterval=1\nautopurge.snapRetainCount=3\n"));
+    server.configure(&format!("{OPEN_ADMIN_SERVER}{OFTEN}autopurge.purgeInterval=1\nautopurge.snapRetainCount=3\n"));
     server.start();
     let address = admin_address(&server);
     eventually("old snapshots are removed", || {
@@ -187,7 +187,7 @@ fn after_a_purge_or_a_restore_the_log_no_longer_leads_on() {
 
 #[test]
 fn a_backup_can_go_on_with_another_member() {
-    let mut ensemble = Ensemble::start(3, &format!("{ADMIN_SERVER}{OFTEN}"));
+    let mut ensemble = Ensemble::start(3, &format!("{OPEN_ADMIN_SERVER}{OFTEN}"));
     let leader = ensemble.leader();
     let [follower, other] = *ensemble.sids().filter(|sid| *sid != leader).collect::<Vec<_>>() else { panic!("three") };
     let snapshot = take_snapshot(admin_address(&ensemble[leader]));

@@ -128,7 +128,7 @@ fn points_in_a_gap_or_after_the_end_are_refused_and_idle_times_are_not() {
         (["--zxid", &zxid], "is in a gap"),
         (["--time", &now().to_string()], "is after the end"),
         (["--before", "0xffff"], "is after the end"),
-        (["--before-delete", "/gone"], "use --before 0x4"),
+        (["--before-delete", "/gone"], "use --before 0x5"),
     ] {
         for command in [&["export", location, "/app"][..], &["snapshot", location]] {
             let said = refused(&[command, &point].concat());
@@ -155,7 +155,7 @@ fn verify_needs_a_recent_backup_that_can_be_replayed() {
     succeed(&["backup", "verify", &location, "--max-age", "1h"]);
     assert!(refused(&["backup", "verify", &location, "--max-age", "1ms"]).contains("exceeds --max-age"));
     // Earlier releases could append the log of another server.
-    fs::copy(other_folder.join("log.3.gz"), folder.join("log.3.gz")).expect("copied");
+    fs::copy(other_folder.join("log.4.gz"), folder.join("log.4.gz")).expect("copied");
     edit_manifest(&other_folder, |theirs| edit_manifest(&folder, |ours| ours["files"][1] = theirs["files"][1].clone()));
     assert!(refused(&["backup", "verify", &location]).contains("differs from the last digest"));
 }

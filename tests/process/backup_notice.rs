@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::Value;
 use zkd_core::wire::ids::{Sid, Zxid};
 
-use crate::support::{ADMIN_SERVER, Ensemble, Server, admin_address, ask_admin, eventually, succeed, zkd};
+use crate::support::{Ensemble, OPEN_ADMIN_SERVER, Server, admin_address, ask_admin, eventually, succeed, zkd};
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("UTF-8")
@@ -38,7 +38,7 @@ fn status_output(arguments: &[&str]) -> String {
 
 #[test]
 fn a_server_remembers_its_last_backup_and_status_shows_it() {
-    let mut server = Server::standalone(&format!("{ADMIN_SERVER}audit.enable=true\n"));
+    let mut server = Server::standalone(&format!("{OPEN_ADMIN_SERVER}audit.enable=true\n"));
     let (location, address) = (tempfile::tempdir().expect("a directory"), server.client_address().to_string());
     let mut client = server.connect();
     client.create("/a", "").expect("created");
@@ -79,7 +79,7 @@ fn a_server_remembers_its_last_backup_and_status_shows_it() {
 
 #[test]
 fn status_says_that_a_continuous_backup_is_overdue_until_another_is_reported() {
-    let mut server = Server::standalone(ADMIN_SERVER);
+    let mut server = Server::standalone(OPEN_ADMIN_SERVER);
     let is_overdue = |server: &Server| status_output(&[&server.client_address().to_string()]).contains("is overdue");
     for (query, expected) in [
         ("zxid=0x1&age_ms=86400000", false),
@@ -99,7 +99,7 @@ fn status_says_that_a_continuous_backup_is_overdue_until_another_is_reported() {
 
 #[test]
 fn recover_uses_a_backup_that_is_newer_than_the_survivor() {
-    let mut ensemble = Ensemble::start(3, &format!("{ADMIN_SERVER}admin.rateLimiterIntervalInMS=0\n"));
+    let mut ensemble = Ensemble::start(3, &format!("{OPEN_ADMIN_SERVER}admin.rateLimiterIntervalInMS=0\n"));
     let leader = ensemble.leader();
     let survivor: Sid = ensemble.sids().find(|sid| *sid != leader).expect("a follower");
     let [old, continued, fresh, foreign] = [(); 4].map(|()| tempfile::tempdir().expect("a directory"));
@@ -137,7 +137,7 @@ fn recover_uses_a_backup_that_is_newer_than_the_survivor() {
         assert_eq!(said.contains("reported a backup"), location == old.path(), "{said}");
     }
 
-    let stranger = Server::standalone(ADMIN_SERVER);
+    let stranger = Server::standalone(OPEN_ADMIN_SERVER);
     stranger.connect().create("/counter", "other").expect("created");
     back_up(&stranger, foreign.path(), &[]);
     let refused = recover(&["--backup", text(foreign.path()), "--yes"]);
@@ -155,7 +155,7 @@ fn recover_uses_a_backup_that_is_newer_than_the_survivor() {
 #[test]
 fn recover_refuses_a_backup_with_the_same_zxids_from_another_server() {
     let location = tempfile::tempdir().expect("a directory");
-    let [mut own, other] = [(); 2].map(|()| Server::standalone(ADMIN_SERVER));
+    let [mut own, other] = [(); 2].map(|()| Server::standalone(OPEN_ADMIN_SERVER));
     own.connect().create("/a", "own").expect("created");
     let mut client = other.connect();
     back_up(&other, location.path(), &[]);

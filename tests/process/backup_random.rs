@@ -324,7 +324,8 @@ fn restored(data_dir: &Path, expected: &[Tree]) -> (Tree, Zxid) {
     let tree = database.tree();
     let has =
         |(path, data): (&String, &String)| tree.find(path).is_some_and(|znode| znode.data() == Some(data.as_bytes()));
-    let found = expected.iter().find(|expected| tree.len() == expected.len() + BUILT_IN && expected.iter().all(has));
+    let found =
+        expected.iter().find(|expected| tree.reported_len() == expected.len() + BUILT_IN && expected.iter().all(has));
     (found.unwrap_or_else(|| panic!("the restore gave another tree than {expected:?}")).clone(), zxid)
 }
 

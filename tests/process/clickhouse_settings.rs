@@ -94,7 +94,7 @@ fn the_words_for_zookeeper_info_have_what_clickhouse_reads() {
     assert_eq!((lgif["last_log_term"], lgif["last_snapshot_idx"] < zxid), (zxid >> 32, true));
     let has_log = |lgif: &HashMap<String, u64>| lgif["first_log_idx"] > 0;
     let lgif = eventually("the leader has a log", || Some(numbers(leader, "lgif", "\t")).filter(has_log));
-    assert_eq!((lgif["first_log_idx"], lgif["first_log_term"]), (zxid - 2, zxid >> 32));
+    assert_eq!((lgif["first_log_idx"], lgif["first_log_term"]), ((zxid >> 32 << 32) + 1, zxid >> 32));
     let dirs = numbers(leader, "dirs", ": ");
     assert_eq!((dirs["snapshot_dir_size"], dirs["log_dir_size"]), (dirs["datadir_size"], dirs["logdir_size"]));
 }

@@ -95,7 +95,8 @@ fn each_kind_of_address_works_with_tls_only() {
     let (ca, own) = (tls_file("ca.pem"), tls_file("server.pem"));
     let stores = |prefix| format!("{prefix}.keyStore.location={own}\n{prefix}.trustStore.location={ca}\n");
     let settings = format!(
-        "{LOCALHOST_ADMIN_SERVER}admin.forceHttps=true\nadmin.needClientAuth=true\nadmin.rateLimiterIntervalInMS=0\n{}{}",
+        "{LOCALHOST_ADMIN_SERVER}admin.forceHttps=true\nadmin.needClientAuth=true\nadmin.rateLimiterIntervalInMS=0\n\
+         admin.operators=x509:O=zkd,CN=server\n{}{}",
         stores("ssl"),
         stores("ssl.quorum")
     );
@@ -134,13 +135,16 @@ fn logins_have_both_syntaxes_and_the_earlier_variable_of_backup() {
     let (ca, own) = (tls_file("ca.pem"), tls_file("server.pem"));
     let server = Server::standalone(&format!(
         "{LOCALHOST_ADMIN_SERVER}admin.rateLimiterIntervalInMS=0\nadmin.portUnification=true\nadmin.needClientAuth=false\n\
-         ssl.quorum.keyStore.location={own}\n"
+         ssl.quorum.keyStore.location={own}\nadmin.operators=digest:{}\n",
+        digest_id(b"ann:secret")
     ));
     let (address, admin) = (server.client_address().to_string(), admin_address(&server).to_string());
     succeed(&["cli", "-server", &address, "setAcl", "/", &format!("digest:{}:cdrwa", digest_id(b"ann:secret"))]);
     let (backups, file) = (beside(&server, "backups"), beside(&server, "login"));
     let backup = format!("backup {backups} --server {admin}");
-    refused(&run(&format!("{backup} --auth ip"), &[]), "Not authorized");
+    refused(&run(&format!("{backup} --auth digest:bob:other"), &[]), "Not authorized");
+    refused(&run(&backup, &[("ZKD_BACKUP_AUTH", "digest:ann:wrong")]), "Not authenticated");
+    printed(run(&format!("{backup} --auth ip"), &[]));
     printed(run(&backup, &[]));
     refused(&run(&format!("bench --server {address} {SHORT_LOAD}"), &[]), "NoAuth");
     for login in ["digest ann:secret", "digest:ann:secret"] {

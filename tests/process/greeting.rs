@@ -73,6 +73,7 @@ fn a_standalone_server_names_the_ports_that_it_got() {
         assert_eq!(Path::new(&row(&server, "Data")), server.data_dir().canonicalize().expect("it exists"));
         assert_is_console(&row(&server, "Console"));
         paste(&row(&server, "Try"), "  standalone  ");
+        assert!(!server.log().contains("token="), "a log gets no link that logs in");
     }
 }
 
@@ -191,6 +192,8 @@ fn a_terminal_gets_a_paragraph_after_the_lines_that_scripts_wait_for() {
         assert!(log.contains(line), "{text}");
     }
     assert!(paragraph.contains("\n  Console:  http://127.0.0.1:") && paragraph.contains("\n  Try:      "), "{text}");
+    assert!(paragraph.contains("\n  Log in:   http://127.0.0.1:") && paragraph.contains("/#/?token="), "{text}");
+    assert!(!shown("--log-format json").contains("token="));
     assert!(!shown("--log-level warn").contains("has started"));
     assert!(shown("--log-format json").lines().all(|line| line.starts_with('{')));
 }

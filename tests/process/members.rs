@@ -11,8 +11,8 @@ use zkd_core::wire::ids::Sid;
 
 use crate::backup::{Continuous, text};
 use crate::support::{
-    ADMIN_SERVER, Authority, Client, EPHEMERAL, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, ask_admin,
-    eventually, zkd,
+    ADMIN_SERVER, Authority, Client, EPHEMERAL, Ensemble, LOCALHOST_ADMIN_SERVER, OPEN_ADMIN_SERVER, Server,
+    admin_address, ask_admin, eventually, zkd,
 };
 
 const RECONFIG: &str = "reconfigEnabled=true\n";
@@ -64,7 +64,7 @@ impl Drop for SetOnDrop<'_> {
 
 #[test]
 fn the_leader_is_replaced_under_writes_by_a_command_that_was_interrupted() {
-    let lines = format!("{RECONFIG}{ADMIN_SERVER}");
+    let lines = format!("{RECONFIG}{OPEN_ADMIN_SERVER}");
     let mut ensemble = Ensemble::start(3, &lines);
     let (old, [first, second]) = followers(&ensemble);
     let (at, old_id) = (ensemble[first].client_address(), old.0.to_string());

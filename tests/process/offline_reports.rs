@@ -9,6 +9,9 @@ use zkd_core::wire::proto::OPEN_ACL;
 
 use crate::support::{Client, EPHEMERAL, Server, command};
 
+/// The generated secret would take the first zxid.
+const WITHOUT_SECRET: &str = "sessionSecret=none\n";
+
 fn zkd(arguments: &[&str], dir: &Path) -> Output {
     command(arguments).arg(dir).env("TZ", "UTC").output().expect("zkd runs")
 }
@@ -38,7 +41,7 @@ fn write(server: &Server) -> Client {
 
 #[test]
 fn the_log_of_a_running_server_tells_who_changed_a_path() {
-    let server = Server::standalone("");
+    let server = Server::standalone(WITHOUT_SECRET);
     let dir = server.data_dir();
     let client = write(&server);
     let session = client.session.to_string();
@@ -69,7 +72,7 @@ fn the_log_of_a_running_server_tells_who_changed_a_path() {
 
 #[test]
 fn damage_and_gaps_are_told_after_all_txns_before_them() {
-    let mut server = Server::standalone("");
+    let mut server = Server::standalone(WITHOUT_SECRET);
     drop(write(&server));
     server.kill();
     let log = server.data_dir().join("version-2/log.1");
@@ -93,7 +96,7 @@ fn damage_and_gaps_are_told_after_all_txns_before_them() {
 
 #[test]
 fn sizes_are_shown_at_any_moment_and_a_renamed_snapshot_is_named() {
-    let mut server = Server::standalone("");
+    let mut server = Server::standalone(WITHOUT_SECRET);
     let client = write(&server);
     let dir = server.data_dir();
     let shown = lines(&["snapshot", "--path", "/a", "--json"], &dir);
@@ -133,7 +136,7 @@ fn what_is_no_database_is_named() {
 
 #[test]
 fn the_names_of_apaches_tools_are_known() {
-    let server = Server::standalone("");
+    let server = Server::standalone(WITHOUT_SECRET);
     drop(write(&server));
     let run = |name: &str, arguments: &[&str]| {
         let mut command = command(arguments);

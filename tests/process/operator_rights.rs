@@ -1,11 +1,16 @@
-//! What the admin server shows to whom, and what the logs say about it. The unit tests of the route table have all kinds of callers.
+//! What the admin server shows to whom, and what the logs say about it. The unit tests of the route table have further settings.
 
 use std::fs;
 
+use serde_json::json;
+use zkd_core::database::auth::digest_id;
 use zkd_core::wire::ids::Sid;
-use zkd_core::wire::proto::OPEN_ACL;
+use zkd_core::wire::proto::{OPEN_ACL, OpCode};
 
-use crate::support::{ADMIN_SERVER, EPHEMERAL, Ensemble, Server, admin_address, ask_admin, eventually, succeed, zkd};
+use crate::support::{
+    ADMIN_SERVER, Browser, EPHEMERAL, Ensemble, Server, admin_address, ask_admin, ask_http, eventually, path_body,
+    succeed, zkd,
+};
 
 /// The digest of `super:two words`.
 const SUPER: &str = "DigestAuthenticationProvider.superDigest=super:598wB2h6sSpJ0oRkQjocry1C+LQ=\n";
@@ -14,14 +19,101 @@ fn wait_for_line(server: &Server, text: &str) -> String {
     eventually(text, || server.log().lines().find(|line| line.contains(text)).map(str::to_owned))
 }
 
+/// The commands that need no rights: probes and statistics. Every other command must refuse a stranger.
+const PUBLIC: &str = "configuration connected_sessions connection_stat_reset connections dirs dump environment get_trace_mask hash \
+    history info initial_configuration is_read_only last_snapshot leader members monitor observer_connection_stat_reset observers \
+    ruok server_stats set_trace_mask stat_reset stats system_properties top voting_view watch_summary watches watches_by_path zabstate";
+
 #[test]
-fn an_open_root_allows_a_download_but_no_action_and_both_are_audited() {
-    let server = Server::standalone(&format!("{ADMIN_SERVER}{SUPER}audit.enable=true\n"));
+fn with_default_settings_every_route_gives_strangers_only_statistics() {
+    let server = Server::standalone(&format!("{ADMIN_SERVER}admin.console=write\n4lw.commands.whitelist=*\n"));
+    let (admin, address) = (admin_address(&server), server.client_address().to_string());
+    let mut client = server.connect();
+    client.auth("digest", "owner:secret").unwrap();
+    for (parent, name) in [("/vault", "merger"), ("/jobs", "public")] {
+        let path = format!("{parent}/{name}");
+        client.create(parent, "").unwrap();
+        client.create_with(&path, "contents", EPHEMERAL, OPEN_ACL).unwrap();
+        let mut watching = path_body(&path);
+        watching.push(1);
+        client.request(OpCode::GET_DATA, &watching).unwrap();
+    }
+    succeed(&["cli", "-server", &address, "setAcl", "/vault", &format!("digest:{}:cdrwa", digest_id(b"owner:secret"))]);
+    succeed(&[
+        "cli",
+        "-server",
+        &address,
+        "setAcl",
+        "/",
+        &format!("world:anyone:cdrwa,digest:{}:cdrwa", digest_id(b"in:acl")),
+    ]);
+
+    let index = ask_admin(admin, "GET", "", "", b"").text();
+    let commands: Vec<_> = index.lines().filter_map(|line| line.strip_suffix("</a>")?.rsplit('>').next()).collect();
+    assert!(commands.contains(&"snapshot") && commands.contains(&"ruok"), "{index}");
+    for headers in [
+        "",
+        "Authorization: ip\r\n",
+        "Authorization: ip\r\nX-Forwarded-For: 127.0.0.1\r\n",
+        "Authorization: ip\r\nOrigin: http://other.example\r\n",
+        "Authorization: x509\r\n",
+        "Authorization: digest any:body\r\n",
+        "Authorization: digest super:\r\n",
+        "Authorization: digest in:acl\r\n",
+    ] {
+        for (command, method) in commands.iter().flat_map(|command| [(command, "GET"), (command, "POST")]) {
+            let answer = ask_http(admin, method, &format!("/commands/{command}"), headers, b"");
+            let (what, text) = (format!("{method} {command} with {headers:?}"), answer.text());
+            assert_eq!(
+                [401, 403].contains(&answer.status),
+                !PUBLIC.split(' ').any(|one| one == *command),
+                "{what}: {text}"
+            );
+            assert!(!["merger", "contents", "owner"].iter().any(|secret| text.contains(secret)), "{what}: {text}");
+        }
+    }
+    for word in ["dump", "wchc", "wchp"] {
+        for text in [server.four_letter_word(word).unwrap(), ask_admin(admin, "GET", word, "", b"").text()] {
+            assert!(text.contains("/jobs/public") && !text.contains("merger"), "{word}: {text}");
+        }
+    }
+
+    for (name, password) in [("any", "body"), ("in", "acl"), ("owner", "secret")] {
+        assert!(Browser::with_password(admin, name, password).is_none(), "{name}");
+    }
+    let (stranger, owner) = (Browser::anonymous(admin), Browser::from_command(&["--server", &address]));
+    for route in ["children", "znode", "search", "subtree"] {
+        let route = format!("{route}?path=/vault&text=merger");
+        assert_eq!((stranger.get(&route).status, owner.get(&route).status), (401, 200), "{route}");
+    }
+    for route in ["act", "create", "set", "delete", "delete_subtree", "set_acl", "logout"] {
+        assert_eq!(stranger.post(route, &json!({})).status, 401, "{route}");
+        assert!(![401, 403].contains(&owner.post(route, &json!({})).status), "{route}");
+    }
+    assert!(succeed(&["session", "list", "--server", &address, "--auth", "ip"]).contains("owner"));
+}
+
+#[test]
+fn metrics_name_the_children_of_the_root_only_if_it_can_be_listed() {
+    let server = Server::standalone(&format!("{ADMIN_SERVER}{SUPER}4lw.commands.whitelist=mntr\n"));
+    server.connect().create("/merger", "data").unwrap();
+    let monitor = |login| ask_http(admin_address(&server), "GET", "/commands/monitor", login, b"").text();
+    let shown = || [monitor(""), server.four_letter_word("mntr").unwrap()].map(|text| text.contains("merger"));
+    assert_eq!(shown(), [true, true]);
+    succeed(&["cli", "-server", &server.client_address().to_string(), "setAcl", "/", "world:anyone:c"]);
+    assert_eq!(shown(), [false, false]);
+    assert!(monitor("Authorization: digest-base64 c3VwZXI6dHdvIHdvcmRz\r\n").contains("merger"));
+}
+
+#[test]
+fn apaches_rule_allows_a_download_but_no_action_and_both_are_audited() {
+    let server =
+        Server::standalone(&format!("{ADMIN_SERVER}{SUPER}audit.enable=true\nadmin.backup.allowAnonymous=true\n"));
     let admin = admin_address(&server);
     assert_eq!(ask_admin(admin, "GET", "snapshot", "", b"").status, 200);
     wait_for_line(&server, "operation=snapshot\tresult=success");
     let refused = ask_admin(admin, "POST", "reload", "", b"");
-    assert!(refused.status == 403 && refused.text().contains("admin.operatorsByRootAcl"), "{}", refused.text());
+    assert!(refused.status == 401 && refused.text().contains("admin.operators=ip:127.0.0.1"), "{}", refused.text());
     assert!(
         !zkd(&["session", "list", "--server", &admin.to_string(), "--auth", "digest:super:wrong"]).status.success()
     );
@@ -37,7 +129,7 @@ fn only_operators_see_the_names_below_a_protected_znode() {
     succeed(&["cli", "-server", &address, "setAcl", "/vault", "world:anyone:a"]);
     let top = ["top", "--json", "--timeout", "20s", "--server", &address, "--auth", "digest:super:two words"];
     eventually("the superuser sees the name", || succeed(&top).contains("/vault/merger").then_some(()));
-    let shown = succeed(&[&top[..7], &["ip"]].concat());
+    let shown = succeed(&[&top[..7], &["digest:any:body"]].concat());
     assert!(shown.contains("/vault/…") && !shown.contains("merger"), "{shown}");
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use zkd_core::database::auth::{AuthConfig, SavedSettings};
+use zkd_core::database::auth::SavedSettings;
 use zkd_core::wire::ids::SessionId;
 use zkd_io::security::tls::ClientTls;
 
@@ -54,7 +54,7 @@ impl ProtectedSite {
         };
         let response = eventually("a session", || runtime.block_on(connect()));
         let session = SessionId(i64::from_be_bytes(response[12..20].try_into().unwrap()));
-        response[24..] != AuthConfig::default().session_password(session)
+        response[24..] != zkd_core::database::session::password(session)
     }
 
     /// Which of the `PROTECTIONS` hold at a member.

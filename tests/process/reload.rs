@@ -173,12 +173,12 @@ fn new_passwords_apply_to_new_logins_and_are_never_shown() {
     assert!(
         said.contains("2 changes applied")
             && said.contains("JAAS user bob: changed")
-            && said.contains("until they reconnect"),
+            && said.contains("have lost their rights"),
         "{said}"
     );
     let errors = [as_super(&server, "hunter1"), as_super(&server, "hunter2"), earlier]
         .map(|mut client| client.set("/guarded", "").err());
-    assert_eq!(errors, [Some(ErrorCode::NO_AUTH), None, None]);
+    assert_eq!(errors, [Some(ErrorCode::NO_AUTH), None, Some(ErrorCode::CONNECTION_LOSS)]);
     assert_eq!(
         ["hunter1", "hunter2"].map(|password| log_in_with_sasl(&server, "bob", password)),
         [Err(ErrorCode::AUTH_FAILED), Ok(())]

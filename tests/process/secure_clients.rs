@@ -206,7 +206,7 @@ fn a_uri_identifies_a_client_everywhere_and_a_refused_one_learns_why() {
 
     shell("admin", "setAcl / x509:spiffe://example.com/app:cdrwa,world:anyone:r", "");
     let admin = format!("https://{}", admin_address(follower));
-    for (name, is_operator) in [("app", true), ("admin", true), ("other", false)] {
+    for (name, is_operator) in [("app", false), ("admin", true), ("other", false)] {
         let mut backup = command(&["backup", "--server", &admin, "--client-configuration", &path(name)]);
         let output = backup.arg(path(&format!("backup-{name}"))).output().expect("zkd runs");
         assert_eq!(output.status.success(), is_operator, "{name}: {}", said(&output));

@@ -7,7 +7,9 @@ use zkd_core::wire::ids::Sid;
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{ErrorCode, OPEN_ACL, OpCode};
 
-use crate::support::{ADMIN_SERVER, Client, EPHEMERAL, Ensemble, Server, admin_address, ask_admin, eventually, zkd};
+use crate::support::{
+    ADMIN_SERVER, Client, EPHEMERAL, Ensemble, OPEN_ADMIN_SERVER, Server, admin_address, ask_admin, eventually, zkd,
+};
 
 const EPHEMERAL_SEQUENTIAL: i32 = 3;
 
@@ -93,7 +95,7 @@ fn the_holder_of_a_lock_is_found_and_closed_through_any_member() {
 
 #[test]
 fn lists_are_filtered_bounded_and_escaped() {
-    let server = Server::standalone(ADMIN_SERVER);
+    let server = Server::standalone(OPEN_ADMIN_SERVER);
     let [mut odd, mut busy] = [(); 2].map(|()| server.connect());
     odd.auth("digest", "eve\u{1b}[2J:secret").expect("logged in");
     watch(&mut odd, "/a\u{202e}b");

@@ -188,7 +188,7 @@ fn damaged_settings_admit_nobody_until_the_host_repairs_them() {
         let check = zkd(&["migrate", "check", "--json", "--config", server.config_file().to_str().unwrap()]);
         let check: serde_json::Value = serde_json::from_slice(&check.stdout).expect("JSON");
         assert!(check[if is_opened { "notes" } else { "problems" }].to_string().contains("Repair them"), "{check}");
-        assert_eq!(ask_admin(admin_address(&server), "GET", "config_list", "", b"").status, 403);
+        assert_eq!(ask_admin(admin_address(&server), "GET", "config_list", "", b"").status, 401);
         run(&server, "old", "config list").unwrap_err();
         assert!(run_on_host(&server, "config set maxCnxns=9").unwrap_err().contains("damaged"));
         assert!(run_on_host(&server, "config password").unwrap().contains("repaired"));

@@ -8,7 +8,9 @@ use zkd_core::wire::ids::Sid;
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{ErrorCode, MultiHeader, OPEN_ACL, OpCode};
 
-use crate::support::{ADMIN_SERVER, Client, Ensemble, Server, admin_address, ask_admin, command, eventually, zkd};
+use crate::support::{
+    ADMIN_SERVER, Client, Ensemble, OPEN_ADMIN_SERVER, Server, admin_address, ask_admin, command, eventually, zkd,
+};
 
 const EPHEMERAL_SEQUENTIAL: i32 = 3;
 
@@ -160,7 +162,7 @@ fn events_above_the_rate_are_dropped_and_counted() {
 
 #[test]
 fn traces_are_limited_and_end_with_their_callers() {
-    let server = Server::standalone(ADMIN_SERVER);
+    let server = Server::standalone(OPEN_ADMIN_SERVER);
     let status = |query: &str| ask_admin(admin_address(&server), "GET", &format!("trace?{query}"), "", b"").status;
     for invalid in ["", "path=a", "path=/&rate=5001", "path=/&duration_ms=3600001", "path=/&only=x", "path=/&session=z"]
     {

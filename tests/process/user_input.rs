@@ -161,7 +161,7 @@ fn a_time_is_not_taken_for_a_zxid_and_a_decimal_zxid_gets_a_warning() {
         assert!(count == 40 && warning.contains(&format!("write 0x{limit}")), "{limit}: {count}, {warning}");
     }
     assert_eq!([creates("--since", "2h ago"), creates("--until", "2h ago")], [40, 0].map(|it| (it, String::new())));
-    assert_eq!(creates("--until", "0x1d"), (0x1c, String::new()));
+    assert_eq!(creates("--until", "0x1d"), (0x1b, String::new()));
 
     let export = zkd(&["export", &data, "--zxid", "16"]);
     assert!(String::from_utf8_lossy(&export.stdout).contains("\"zxid\":\"0x16\""), "{export:?}");

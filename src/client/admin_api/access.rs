@@ -60,10 +60,12 @@ pub enum AccessQuestion {
     Download,
     /// Whether servers follow that are not members.
     Follow,
+    /// Whether a client can resume the session of another.
+    Resume,
 }
 
 impl AccessQuestion {
-    const ALL: [Self; 4] = [Self::Connect, Self::Write, Self::Download, Self::Follow];
+    const ALL: [Self; 5] = [Self::Connect, Self::Write, Self::Download, Self::Follow, Self::Resume];
 
     const fn text(self) -> &'static str {
         match self {
@@ -71,6 +73,7 @@ impl AccessQuestion {
             Self::Write => "Can anybody write without authentication?",
             Self::Download => "Can anybody download the database without authentication?",
             Self::Follow => "Are any non-members following the leader?",
+            Self::Resume => "Can a client take over the session of another?",
         }
     }
 }

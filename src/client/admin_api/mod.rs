@@ -28,6 +28,14 @@ pub const TRACE_MS_MAX: u64 = 3_600_000;
 /// The most events that a server sends in a second.
 pub const TRACE_RATE_MAX: u64 = 5000;
 
+/// How long a link to the console works.
+pub const CONSOLE_LINK_LIFETIME: Duration = Duration::from_secs(5 * 60);
+
+/// The link that logs in at the console with this `url`. Browsers do not send a fragment, so no proxy logs the token.
+pub fn console_link(url: &str, token: &str) -> String {
+    format!("{url}#/?token={token}")
+}
+
 /// The request for an action.
 pub trait Action: Sized {
     /// The name of its route.
@@ -88,9 +96,10 @@ requests! {
     "config_list": ListSettings { own: bool } -> SettingList;
     "config_get": GetSetting { key: String } -> ShownSetting;
     "config_set": SetSetting { key: String, value: String, force: bool, dry_run: bool } -> SettingsChanged;
-    "config_unset": UnsetSetting { key: String, dry_run: bool } -> SettingsChanged;
+    "config_unset": UnsetSetting { key: String, force: bool, dry_run: bool } -> SettingsChanged;
     "config_password": SetPassword { login: String, force: bool, dry_run: bool } -> SettingsChanged;
     "config_adopt": AdoptProtections { keys: Vec<String>, discard: bool, dry_run: bool } -> SettingsChanged;
+    "console_link": GetConsoleLink {} -> ConsoleToken;
     "access_list": ListAccess {} -> access::AccessList;
     "app_list": ListApps {} -> AppList;
     "app_add": AddApp {
@@ -124,6 +133,7 @@ macro_rules! responses {
 
 responses! {
     Acknowledged { message: String }
+    ConsoleToken { token: String }
     LeaderMoved {
         message: String, from: Option<i64>, to: i64, moved: bool, dry_run: bool,
         #[serde(skip_serializing_if = "Option::is_none")] epoch: Option<i32>,

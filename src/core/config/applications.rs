@@ -182,16 +182,40 @@ impl RevokedIdentity {
     }
 }
 
-pub(super) fn session_secrets(value: &mut ValueText<'_>) -> ValueResult<Vec<Option<Secret>>> {
-    let is_valid = |word: &str| word == "none" || word.len() >= SECRET_CHARS_MIN;
+/// One value of `sessionSecret`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum SessionSecret {
+    /// `default`: the database's generated secret, or Apache's passwords if it has none.
+    Default,
+    /// `none`: Apache's passwords.
+    None,
+    /// A secret of the operator's.
+    Given(Secret),
+}
+
+impl SessionSecret {
+    /// Reads a valid value of `sessionSecret`.
+    #[must_use]
+    pub fn list(text: &str) -> Vec<Self> {
+        let one = |word: &str| match word.trim() {
+            "default" => Self::Default,
+            "none" => Self::None,
+            secret => Self::Given(Secret(secret.to_owned())),
+        };
+        text.split(',').map(one).collect()
+    }
+}
+
+pub(super) fn session_secrets(value: &mut ValueText<'_>) -> ValueResult<Vec<SessionSecret>> {
+    let is_valid = |word: &str| ["default", "none"].contains(&word) || word.len() >= SECRET_CHARS_MIN;
     let words: Vec<_> = value.text.split(',').map(str::trim).collect();
     if !words.iter().all(|word| is_valid(word)) {
-        return expected("at least 32 random characters, or none; several values have commas between them");
+        return expected("at least 32 random characters, default or none; several values have commas between them");
     }
     if words.iter().any(|word| word.contains(' ') && word.split_whitespace().all(is_valid)) {
         value.unusable("values with spaces between them are read as one secret; write NEW,OLD");
     }
-    Ok(words.into_iter().map(|word| (word != "none").then(|| Secret(word.to_owned()))).collect())
+    Ok(SessionSecret::list(value.text))
 }
 
 #[cfg(test)]

@@ -62,7 +62,7 @@ use std::path::{Path, PathBuf};
 
 pub use admin::{ConsoleAccess, FOUR_LETTER_WORDS};
 pub use apache_view::{ApacheView, AppliedOptions, ReadLine, SettingDifference, absolute_path, with_settings};
-pub use applications::{AppMode, AppRule, RevokedIdentity};
+pub use applications::{AppMode, AppRule, RevokedIdentity, SessionSecret};
 pub use changes::{ConfigChanges, SettingChange};
 pub use client::{ClientConfig, ClientSaslConfig};
 pub use dynamic_config::DynamicConfig;

@@ -102,7 +102,9 @@ impl Protection {
                 None => opaque(true),
             },
             ProtectionKind::Quotas => opaque(value.eq_ignore_ascii_case("true")),
-            ProtectionKind::SessionSecret => opaque(value.split(',').all(|secret| secret.trim() != "none")),
+            ProtectionKind::SessionSecret => {
+                opaque(value.split(',').all(|secret| !["default", "none"].contains(&secret.trim())))
+            }
             ProtectionKind::Password | ProtectionKind::Operators => opaque(true),
         })
     }

@@ -405,9 +405,10 @@ settings! {
         revoked: BTreeMap<String, RevokedIdentity> = named("revokedClient.NAME", RevokedIdentity::parse).zkd().protection(Revocations);
         /// Only operators can change quotas and the ACLs of `/` and of the system's znodes.
         protects_root: bool = key("protectQuotasAndRoot", "false", flag).zkd().protection(Quotas).must_match(Value);
-        /// [Secrets for the passwords of sessions](../operator-guide/confinement.md#protect-an-existing-ensemble), of at least 32 characters,
-        /// separated by commas. `none` stands for Apache's passwords.
-        session_secrets: Vec<Option<Secret>> = unset("sessionSecret", "", applications::session_secrets)
+        /// [Secrets for the passwords of sessions](../operator-guide/security.md#session-passwords), of at least 32 characters,
+        /// separated by commas. `none` stands for Apache's passwords, and `default` for what applies without this key: the secret that zkd
+        /// generates for a new database, or else Apache's passwords.
+        session_secrets: Vec<applications::SessionSecret> = unset("sessionSecret", "", applications::session_secrets)
             .zkd().protection(SessionSecret).secret().must_match(Fingerprint(comparison::session_secrets));
     }
 
@@ -589,14 +590,14 @@ settings! {
         /// Each of `snapshot` and `restore` may succeed once per interval. As in Apache, the value is in ms for `restore` but in
         /// µs for `snapshot`.
         interval_ms: u64 = key("admin.rateLimiterIntervalInMS", "300000", natural);
-        /// Gives callers on other hosts [the rights from the ACL of `/`](../operator-guide/security.md#rights-from-the-acl-of-the-root-znode)
-        /// without credentials that this server knows.
+        /// Gives callers [the rights from the ACL of `/`](../operator-guide/security.md#rights-from-the-acl-of-the-root-znode)
+        /// as Apache does, even without credentials that this server knows.
         allow_anonymous: bool = key("admin.backup.allowAnonymous", "false", flag).zkd();
         /// The [operators](../operator-guide/security.md#operator-rights) besides the superuser: `digest:USER:HASH`, `x509:SUBJECT` and
         /// `ip:NETWORK`, separated by commas.
         operators: Vec<(String, String)> = unset("admin.operators", "", client_name::operators)
             .zkd().protection(Operators).secret().must_match(Fingerprint(comparison::operators));
-        /// Makes everyone an operator who has the rights from the ACL of `/`.
+        /// Makes everyone an operator who has all permissions on `/`, and a trusted certificate or a password in that ACL.
         operators_by_root_acl: bool = key("admin.operatorsByRootAcl", "false", flag).zkd();
         /// Takes the caller's address from the `X-Forwarded-For` header of a [reverse proxy](admin-api.md#authentication-and-authorization).
         uses_forwarded_for: bool = key("IPAuthenticationProvider.usexforwardedfor", "false", flag);

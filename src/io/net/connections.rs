@@ -178,7 +178,7 @@ impl Connections {
         now: Instant,
     ) -> bool {
         let Ok((_, ConnectRequest { session, password, .. })) = ConnectRequest::decode(frame) else { return false };
-        if session == SessionId::NONE || !database.auth().is_session_password(session, password.unwrap_or_default()) {
+        if session == SessionId::NONE || !database.session_passwords().accepts(session, password.unwrap_or_default()) {
             return false;
         }
         let from = (new.port_kind, new.address().ip());

@@ -38,8 +38,7 @@ pub use rebalance::Comebacks;
 pub use throttle::Throttles;
 use zkd_core::config::Reloadable;
 use zkd_core::database::pipeline::{
-    AdmissionControl, ClientConnection, ClientLimits, ClientPortKind, ServerStatistics, SessionRequest, SharedDatabase,
-    WriteRequest,
+    AdmissionControl, ClientConnection, ClientLimits, ServerStatistics, SessionRequest, SharedDatabase, WriteRequest,
 };
 use zkd_core::replication::peer::Input;
 use zkd_core::time::Now;
@@ -90,8 +89,8 @@ pub type DeferredResponse = Box<dyn FnOnce() -> String + Send>;
 
 /// Answers four-letter words (client-protocol.md 8).
 pub trait FourLetterWords: Send + Sync {
-    /// The response to `word`, received on `port`. `rest` holds the bytes that arrived after it. Never blocks.
-    fn answer(&self, word: [u8; 4], rest: &[u8], port: ClientPortKind) -> WordResponse;
+    /// The response to `word`, from `client`. `rest` holds the bytes that arrived after it. Never blocks.
+    fn answer(&self, word: [u8; 4], rest: &[u8], client: &ClientConnection) -> WordResponse;
 }
 
 /// The clock.

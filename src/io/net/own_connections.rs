@@ -16,6 +16,8 @@ use super::accepted::IncomingConnection;
 pub enum OwnRights {
     /// What a client at this address may do, with the id of its certificate, before it authenticates.
     Client(IpAddr, Option<String>),
+    /// What the superuser may do, for root or the server's own user at the console.
+    Owner,
     /// Everything, for an action that is already authorised. No limit for clients applies.
     Super {
         /// Who has asked for the action, for the audit log.
@@ -33,6 +35,7 @@ impl OwnRights {
     pub(super) fn identities(&self, auth: &AuthConfig) -> Vec<Identity> {
         match self {
             Self::Client(_, id) => id.iter().flat_map(|id| auth.certificate_identities(id)).collect(),
+            Self::Owner => auth.owner_identities(),
             Self::Super { user } => auth.action_identities(user),
         }
     }

@@ -4,7 +4,7 @@ use hyper::StatusCode;
 
 pub(super) type ApiResult<T = serde_json::Value> = Result<T, ApiError>;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ApiError {
     pub(super) status: StatusCode,
     pub(super) text: String,

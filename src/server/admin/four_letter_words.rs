@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::BoxFuture;
 use zkd_core::config::FOUR_LETTER_WORDS;
-use zkd_core::database::pipeline::ClientPortKind;
+use zkd_core::database::pipeline::{ClientConnection, ClientPortKind};
 use zkd_core::replication::peer::Mode;
 use zkd_io::net::{FourLetterWords, WordResponse};
 
@@ -15,33 +15,39 @@ use super::sliced::{ReportForm, ReportWriter, SlicedReport};
 use super::view::ServerView;
 use super::{connections, environment, keeper_words, member_info, monitor, sessions, status, watches};
 
+/// The client that has sent a word.
+struct Asker {
+    port: ClientPortKind,
+    reader: PathReader,
+}
+
 #[derive(Clone, Copy)]
 enum WordHandler {
-    Whole(fn(&ServerView, ClientPortKind) -> String),
+    Whole(fn(&ServerView, &Asker) -> String),
     /// For a response that grows with the number of clients, watches or znodes.
-    Sliced(for<'a> fn(&'a ServerView, ClientPortKind, &'a mut ReportWriter) -> BoxFuture<'a, ()>),
+    Sliced(for<'a> fn(&'a ServerView, &'a Asker, &'a mut ReportWriter) -> BoxFuture<'a, ()>),
 }
 
 /// The handlers of all [`FOUR_LETTER_WORDS`] except `stmk`, which has an argument.
 const WORDS: [(&[u8; 4], WordHandler); 19] = [
     (b"conf", Whole(|view, _| status::conf(view))),
-    (b"cons", Sliced(|view, port, out| Box::pin(connections::cons(view, port, out)))),
-    (b"crst", Whole(connections::crst)),
+    (b"cons", Sliced(|view, asker, out| Box::pin(connections::cons(view, asker.port, out)))),
+    (b"crst", Whole(|view, asker| connections::crst(view, asker.port))),
     (b"dirs", Whole(|view, _| status::dirs(view))),
-    (b"dump", Sliced(|view, _, out| Box::pin(sessions::dump(view, out)))),
+    (b"dump", Sliced(|view, asker, out| Box::pin(sessions::dump(view, &asker.reader, out)))),
     (b"envi", Whole(|view, _| environment::envi(view))),
     (b"gtmk", Whole(|view, _| view.trace_mask.load(Relaxed).to_string())),
     (b"hash", Whole(|view, _| status::hash(view))),
-    (b"info", Whole(|view, _| member_info::info(view, PathReader::Client(&[])))),
+    (b"info", Whole(|view, asker| member_info::info(view, &asker.reader))),
     (b"isro", Whole(|view, _| isro(view))),
     (b"lgif", Whole(|view, _| keeper_words::lgif(view))),
-    (b"mntr", Whole(|view, _| monitor::mntr(view))),
+    (b"mntr", Whole(|view, asker| monitor::mntr(view, &asker.reader))),
     (b"ruok", Whole(|_, _| "imok".to_owned())),
     (b"srst", Whole(|view, _| monitor::srst(view))),
     (b"srvr", Whole(|view, _| status::srvr(view))),
-    (b"stat", Sliced(|view, port, out| Box::pin(status::stat(view, port, out)))),
-    (b"wchc", Sliced(|view, _, out| Box::pin(watches::by_session(view, ReportForm::Text, out)))),
-    (b"wchp", Sliced(|view, _, out| Box::pin(watches::by_path(view, ReportForm::Text, out)))),
+    (b"stat", Sliced(|view, asker, out| Box::pin(status::stat(view, asker.port, out)))),
+    (b"wchc", Sliced(|view, asker, out| Box::pin(watches::by_session(view, &asker.reader, ReportForm::Text, out)))),
+    (b"wchp", Sliced(|view, asker, out| Box::pin(watches::by_path(view, &asker.reader, ReportForm::Text, out)))),
     (b"wchs", Whole(|view, _| watches::wchs(view))),
 ];
 
@@ -92,7 +98,7 @@ impl FourLetterCommands {
 }
 
 impl FourLetterWords for FourLetterCommands {
-    fn answer(&self, word: [u8; 4], rest: &[u8], port: ClientPortKind) -> WordResponse {
+    fn answer(&self, word: [u8; 4], rest: &[u8], client: &ClientConnection) -> WordResponse {
         if word == TELNET_CLOSE {
             return WordResponse::Text(String::new());
         }
@@ -108,14 +114,18 @@ impl FourLetterWords for FourLetterCommands {
             let end = if &word == b"hash" { "" } else { "\n" };
             return WordResponse::Text(format!("{NOT_SERVING}{end}"));
         }
+        let reader = PathReader::Client(client.lock().identities().into());
+        let asker = Asker { port: client.port_kind, reader };
         match (known, rest.first_chunk::<8>()) {
             (Some(&(_, Sliced(write))), _) => {
-                let report = SlicedReport::new(ServerView::clone(&self.view), move |view, out| write(view, port, out));
+                let report = SlicedReport::new(ServerView::clone(&self.view), move |view, out| {
+                    Box::pin(async move { write(view, &asker, out).await })
+                });
                 WordResponse::Sliced(Box::new(report))
             }
             (Some(&(_, Whole(answer))), _) => {
                 let view = Arc::clone(&self.view);
-                WordResponse::Deferred(Box::new(move || printable(answer(&view, port))))
+                WordResponse::Deferred(Box::new(move || printable(answer(&view, &asker))))
             }
             (None, Some(mask)) => {
                 let mask = i64::from_be_bytes(*mask);

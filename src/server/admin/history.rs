@@ -57,7 +57,7 @@ impl HistorySample {
             outstanding,
             sessions: database.sessions().len(),
             watches: database.with_watches(WatchTable::len),
-            znodes: database.tree().len(),
+            znodes: database.tree().reported_len(),
             data_bytes: database.tree().approximate_bytes(),
         }
     }

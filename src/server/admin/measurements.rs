@@ -13,6 +13,7 @@ use zkd_core::wire::ids::Sid;
 
 use super::VERSION;
 use super::json::{Fields, Json, field};
+use super::path_reader::PathReader;
 use super::system::{descriptors, descriptors_max};
 use super::view::ServerView;
 use super::zkd_metrics::zkd_gauges;
@@ -32,10 +33,11 @@ pub(super) struct MeasuredValues {
     pub(super) head: Fields,
     pub(super) gauges: Vec<Gauge>,
     pub(super) sets: Vec<SetGauge>,
+    pub(super) namespaces: Vec<Arc<Namespace>>,
 }
 
 impl MeasuredValues {
-    pub(super) fn measure(view: &ServerView) -> Self {
+    pub(super) fn measure(view: &ServerView, reader: &PathReader) -> Self {
         copy_counts(view);
         let role_status = Arc::clone(&view.role_status.read());
         let report = view.event_loop.report();
@@ -43,7 +45,11 @@ impl MeasuredValues {
         put_quorum(view, &role_status, &report, &mut gauges);
         // Apache's names come first, because its scripts for Nagios, Cacti and Ganglia read only 2,048 bytes of `mntr`.
         gauges.extend(zkd_gauges(view));
-        Self { head: head(&role_status), gauges, sets: quotas(view) }
+        // A namespace is the name of a child of the root.
+        let may_list_root = reader.may_name(&view.database.read(), "/zookeeper");
+        let (sets, namespaces) =
+            if may_list_root { (quotas(view), view.metrics.namespaces().all()) } else { Default::default() };
+        Self { head: head(&role_status), gauges, sets, namespaces }
     }
 }
 
@@ -138,7 +144,7 @@ fn gauges(view: &ServerView, report: &PeerCounters) -> Vec<Gauge> {
         let database = view.database.read();
         let tree = database.tree();
         let watches = database.with_watches(zkd_core::database::watch::WatchTable::len);
-        (tree.len(), tree.num_ephemerals(), tree.approximate_bytes(), database.sessions().len(), watches)
+        (tree.reported_len(), tree.num_ephemerals(), tree.approximate_bytes(), database.sessions().len(), watches)
     };
     let rows: [(&'static str, Json); 24] = [
         ("ephemerals_count", ephemerals.into()),

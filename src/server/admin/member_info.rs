@@ -18,7 +18,7 @@ use super::members::client_address;
 use super::path_reader::PathReader;
 use super::view::ServerView;
 
-pub(super) fn info(view: &ServerView, reader: PathReader<'_>) -> String {
+pub(super) fn info(view: &ServerView, reader: &PathReader) -> String {
     let mut info = member_info(view, reader);
     if matches!(reader, PathReader::Operator) {
         info.secrets = owned(&view.settings.get().secrets_to_match());
@@ -46,7 +46,7 @@ struct InfoResponse {
     warning_kinds: BTreeMap<String, WarningKind>,
 }
 
-pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberInfo {
+pub(super) fn member_info(view: &ServerView, reader: &PathReader) -> MemberInfo {
     let role_status = Arc::clone(&view.role_status.read());
     let me = view.info.my_id;
     let ensemble = role_status.membership.as_ref().map(Membership::committed);
@@ -57,10 +57,10 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     let Now { instant: now, wall } = view.clock.now();
     let lag = if role_status.mode == Mode::Leader { Some(Millis::ZERO) } else { view.metrics.lag.at(now) };
     warnings.extend(lag.filter(|lag| *lag > harmless_lag(view)).map(|lag| Warning::Lags { lag }));
-    let texts = |reader: PathReader<'_>| -> Vec<_> {
+    let texts = |reader: &PathReader| -> Vec<_> {
         warnings.iter().map(|warning| warning.text(|path| reader.may_name(&view.database.read(), path))).collect()
     };
-    let (for_reader, without_paths) = (texts(reader), texts(PathReader::Outsider));
+    let (for_reader, without_paths) = (texts(reader), texts(&PathReader::Outsider));
     let mut warning_kinds = BTreeMap::new();
     for texts in [&for_reader, &without_paths] {
         warning_kinds.extend(texts.iter().cloned().zip(warnings.iter().map(Warning::kind)));
@@ -81,6 +81,7 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     let lacks_inodes = *view.metrics.disk_space.last_inodes.lock() == Some(0);
     let sharing = view.metrics.settings.health.lock().clone();
     let auth = Arc::clone(view.database.read().auth());
+    let uses_generated_secret = view.database.read().session_passwords().uses_generated_secret();
     // A set, because several ports often have the same certificate.
     let certificates: BTreeSet<_> =
         view.certificates.iter().flat_map(|tls| tls.outgoing_certificates(auth.x509_identity)).collect();
@@ -93,8 +94,9 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
             .applied
             .map(|zxid| SharingState { zxid: zxid.to_string(), ignored: view.settings.get().sharing.ignored.clone() }),
         protections: Some(sharing.protections.iter().map(|protection| protection.name().to_owned()).collect()),
+        uses_generated_secret,
         unenforced: sharing.warnings().iter().map(|warning| warning.text(|_| false)).collect(),
-        host_socket: view.info.admin_url.as_ref().and_then(|url| Some(url.host_socket.as_ref()?.name.clone())),
+        host_socket: process_name(view),
         certificates,
         quorum_credentials: view
             .certificates
@@ -189,6 +191,7 @@ pub fn announce(view: &ServerView) {
         client_address: client,
         secure_client_address: secure_client,
         admin_url: admin,
+        process: process_name(view),
         leader_priority: view.settings.get().quorum.leader_priority,
         draining: view.connections.is_draining(),
     })));
@@ -211,6 +214,11 @@ pub(super) fn client_ports(view: &ServerView) -> [Option<HostPort>; 2] {
     ]
 }
 
+/// The name of the host socket, which is random and so identifies this process.
+fn process_name(view: &ServerView) -> Option<String> {
+    Some(view.info.admin_url.as_ref()?.host_socket.as_ref()?.name.clone())
+}
+
 fn own_ports(view: &ServerView) -> MemberPorts {
     let [client, secure_client] = client_ports(view).map(|port| port.as_ref().map(HostPort::to_string));
     MemberPorts { client, secure_client, admin: view.info.admin_url.as_ref().map(ToString::to_string) }
@@ -229,6 +237,7 @@ fn known_members(view: &ServerView, role_status: &RoleStatus, ensemble: &Ensembl
             secure_client: card.secure_client_address.clone(),
             admin: card.admin_url.clone(),
         }),
+        host_socket: role_status.cards.get(&Sid(server.id)).and_then(|card| card.process.clone()),
     };
     ensemble.servers().map(known).collect()
 }

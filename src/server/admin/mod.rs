@@ -39,8 +39,8 @@ pub use disk_figures::{DiskFigures, ListedSnapshot, Listing, Measurement, Spaces
 pub use environment::user_name;
 pub use four_letter_words::FourLetterCommands;
 pub use http::{
-    AdminServer, BackupCommandError, BackupService, FilePart, HttpError, MetricsServer, StoredSnapshot, StoredTxns,
-    TakenSnapshot,
+    AdminServer, BackupCommandError, BackupService, ConsoleLogins, FilePart, HttpError, MetricsServer, StoredSnapshot,
+    StoredTxns, TakenSnapshot,
 };
 pub use member_info::announce;
 pub use peers::Peers;

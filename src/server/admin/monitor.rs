@@ -8,12 +8,13 @@ use zkd_core::metrics::{AdvancedSummary, BasicSummary, Counter, Summary, format_
 
 use super::json::{Fields, Json, field};
 use super::measurements::{MeasuredValues, SetGauge, learner_summaries, namespace_summaries, quotas_exceeded};
+use super::path_reader::PathReader;
 use super::prometheus;
 use super::view::ServerView;
 
-pub(super) fn mntr(view: &ServerView) -> String {
+pub(super) fn mntr(view: &ServerView, reader: &PathReader) -> String {
     let (mut out, has_keeper_format) = (String::new(), view.settings.get().has_keeper_format);
-    for (name, value) in monitor(view) {
+    for (name, value) in monitor(view, reader) {
         let _ = match value {
             // ClickHouse refuses a decimal point.
             Json::Real(value) if has_keeper_format => writeln!(out, "zk_{name}\t{}", value.round() as i64),
@@ -28,11 +29,11 @@ pub(super) fn mntr(view: &ServerView) -> String {
 
 /// All metrics, without the prefix `zk_` of `mntr`. As in Apache, names and values are those of Prometheus if it is the metrics
 /// provider (ME-13).
-pub(super) fn monitor(view: &ServerView) -> Fields {
-    let values = MeasuredValues::measure(view);
-    let mut fields = values.head;
+pub(super) fn monitor(view: &ServerView, reader: &PathReader) -> Fields {
+    let values = MeasuredValues::measure(view, reader);
+    let mut fields = values.head.clone();
     if view.settings.get().prometheus.enabled {
-        fields.extend(prometheus::samples(view, &values.gauges, &values.sets));
+        fields.extend(prometheus::samples(view, &values));
         return fields;
     }
     fields.extend(values.gauges.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
@@ -41,7 +42,7 @@ pub(super) fn monitor(view: &ServerView) -> Fields {
     for &counter in Counter::ALL {
         fields.push(field(counter.name(), view.metrics.counter(counter)));
     }
-    let namespaces = view.metrics.namespaces().all();
+    let namespaces = values.namespaces;
     fields.extend(quotas_exceeded(&namespaces).into_iter().map(by_key));
     for &basic in BasicSummary::ALL {
         put_summary(&mut fields, basic.name(), view.metrics.basic(basic));

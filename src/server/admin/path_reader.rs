@@ -1,22 +1,29 @@
 //! Which names of znodes a report may show: those that its reader could find by listing children from the root.
 
-use zkd_core::database::auth::{Identity, PathAccess};
+use zkd_core::database::auth::{Identities, PathAccess};
 use zkd_core::database::pipeline::Database;
 use zkd_core::wire::proto::Perms;
 
-#[derive(Clone, Copy, Debug)]
-pub(super) enum PathReader<'a> {
+#[derive(Clone, Debug)]
+pub(super) enum PathReader {
     /// It cannot open a session.
     Outsider,
-    Client(&'a [Identity]),
+    Client(Identities),
     Operator,
 }
 
-impl PathReader<'_> {
+impl PathReader {
+    /// A client without any identity.
+    pub(super) fn anybody() -> Self {
+        Self::Client(Identities::default())
+    }
+
     /// The first ancestor whose children this reader cannot list; empty for the root.
-    pub(super) fn hidden_below<'p>(self, database: &Database, path: &'p str) -> Option<&'p str> {
+    pub(super) fn hidden_below<'p>(&self, database: &Database, path: &'p str) -> Option<&'p str> {
+        if matches!(self, Self::Operator) {
+            return None;
+        }
         let may_list = |parent: &str| match (self, database.tree().find(parent)) {
-            (Self::Operator, _) => true,
             (Self::Client(identities), Some(znode)) => {
                 database.auth().admits(identities)
                     && database.auth().allows_stored(znode.stored_acl(), Perms::READ, identities)
@@ -28,12 +35,12 @@ impl PathReader<'_> {
         ends.find(|at| !may_list(&path[..1.max(*at)])).map(|at| &path[..at])
     }
 
-    pub(super) fn may_name(self, database: &Database, path: &str) -> bool {
+    pub(super) fn may_name(&self, database: &Database, path: &str) -> bool {
         self.hidden_below(database, path).is_none()
     }
 
     /// Replaces the part of a path that this reader may not know by an ellipsis.
-    pub(super) fn shorten(self, database: &Database, path: &str) -> String {
+    pub(super) fn shorten(&self, database: &Database, path: &str) -> String {
         self.hidden_below(database, path).map_or_else(|| path.to_owned(), |parent| format!("{parent}/…"))
     }
 }

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use zkd_client::admin_api::http_client::Connector;
 use zkd_client::admin_api::overview::{Overview, collect_around};
 use zkd_core::config::TlsConfig;
-use zkd_io::security::tls::Stream;
+use zkd_io::security::tls::{RevocationWatch, Stream};
 
 use super::member_info::member_info;
 use super::path_reader::PathReader;
@@ -33,7 +33,8 @@ impl Peers {
         Self { tls, connector: Mutex::default(), overview: tokio::sync::Mutex::default() }
     }
 
-    /// Connects with this server's certificates. With HTTPS, these can be a login, so a request for a user must set that user's.
+    /// Connects with this server's certificates. These and the host socket can be a login, so a request for a user must set that
+    /// user's.
     pub(super) fn connector(&self) -> Connector {
         let mut known = self.connector.lock();
         if let Some((connector, failed)) = &*known
@@ -50,20 +51,26 @@ impl Peers {
         connector
     }
 
-    /// Whether the caller's certificate is a member's: with it, its holder could join the ensemble.
-    pub(super) fn is_member(&self, view: &ServerView, stream: &Stream) -> bool {
-        // The admin server may trust more CAs than the quorum ports do.
-        if !view.certificates.iter().any(|tls| tls.trusts_as_server(stream)) {
-            return false;
-        }
+    /// `Some` if the caller's certificate is a member's: with it, its holder could join the ensemble. It tells when that ends.
+    pub(super) async fn member_certificate(&self, view: &ServerView, stream: &Stream) -> Option<RevocationWatch> {
         // An application on a member's host has that host's name in its certificate too.
         let members_call_as_clients = self.tls.quorum_settings.client_key_store.location.is_some();
         if !stream.has_server_certificate() && !members_call_as_clients {
-            return false;
+            return None;
         }
-        let role_status = view.role_status.read();
+        let role_status = Arc::clone(&view.role_status.read());
         let servers = role_status.membership.iter().flat_map(|membership| membership.committed().servers());
-        self.tls.quorum && servers.flat_map(|(_, server)| &server.addresses).any(|at| stream.is_for_host(&at.host))
+        let is_for_member = servers.flat_map(|(_, server)| &server.addresses).any(|at| stream.is_for_host(&at.host));
+        if !self.tls.quorum || !is_for_member {
+            return None;
+        }
+        // The admin server may trust more CAs than the quorum ports do.
+        for tls in &view.certificates {
+            if let Some(revocation) = tls.trusts_as_server(stream).await {
+                return Some(revocation);
+            }
+        }
+        None
     }
 
     /// The state of all members. They were asked after this call, so it shows every earlier change. Callers that wait at the
@@ -77,7 +84,7 @@ impl Peers {
             return Arc::clone(overview);
         }
         let began = Instant::now();
-        let overview = Arc::new(collect_around(&self.connector(), member_info(view, PathReader::Client(&[]))).await);
+        let overview = Arc::new(collect_around(&self.connector(), member_info(view, &PathReader::anybody())).await);
         *known = Some((began, Arc::clone(&overview)));
         overview
     }

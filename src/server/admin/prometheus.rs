@@ -7,8 +7,9 @@ use zkd_core::metrics::{AdvancedSummary, BasicSummary, Counter, Summary, format_
 
 use super::json::{Fields, Json};
 use super::measurements::{
-    Gauge, MeasuredValues, SetGauge, SummarySet, learner_summaries, namespace_summaries, quotas_exceeded,
+    MeasuredValues, SetGauge, SummarySet, learner_summaries, namespace_summaries, quotas_exceeded,
 };
+use super::path_reader::PathReader;
 use super::system::{cpu_seconds, descriptors, descriptors_max, memory_pages};
 use super::view::ServerView;
 
@@ -40,9 +41,9 @@ impl MetricFamily {
 
 /// The text that Prometheus reads: only the samples `wanted`, or all if it is empty.
 pub(super) fn scrape(view: &ServerView, wanted: &[String]) -> String {
-    let values = MeasuredValues::measure(view);
+    let values = MeasuredValues::measure(view, &PathReader::Operator);
     let mut out = String::new();
-    for mut family in families(view, &values.gauges, &values.sets) {
+    for mut family in families(view, &values) {
         let name = family.name;
         let is_wanted =
             |sample: &PrometheusSample| wanted.iter().any(|wanted| *wanted == format!("{name}{}", sample.suffix));
@@ -66,9 +67,9 @@ pub(super) fn scrape(view: &ServerView, wanted: &[String]) -> String {
 }
 
 /// The same samples for `mntr` and the admin server (ME-13).
-pub(super) fn samples(view: &ServerView, gauges: &[Gauge], sets: &[SetGauge]) -> Fields {
+pub(super) fn samples(view: &ServerView, values: &MeasuredValues) -> Fields {
     let mut fields = Fields::new();
-    for MetricFamily { name, samples, .. } in families(view, gauges, sets) {
+    for MetricFamily { name, samples, .. } in families(view, values) {
         for PrometheusSample { suffix, labels, value } in samples {
             let labels: Vec<_> = labels.iter().map(|(label, value)| format!("{label}=\"{value}\"")).collect();
             let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
@@ -78,7 +79,7 @@ pub(super) fn samples(view: &ServerView, gauges: &[Gauge], sets: &[SetGauge]) ->
     fields
 }
 
-fn families(view: &ServerView, gauges: &[Gauge], sets: &[SetGauge]) -> Vec<MetricFamily> {
+fn families(view: &ServerView, MeasuredValues { gauges, sets, namespaces, .. }: &MeasuredValues) -> Vec<MetricFamily> {
     let mut families = Vec::new();
     // Prometheus gets 0 for a gauge that has no value now.
     families.extend(
@@ -99,14 +100,13 @@ fn families(view: &ServerView, gauges: &[Gauge], sets: &[SetGauge]) -> Vec<Metri
     for &counter in Counter::ALL {
         families.push(MetricFamily::single(counter.name(), "counter", view.metrics.counter(counter) as f64));
     }
-    let namespaces = view.metrics.namespaces().all();
-    let exceeded = quotas_exceeded(&namespaces);
+    let exceeded = quotas_exceeded(namespaces);
     if let Some(first) = exceeded.first() {
         families.push(MetricFamily::new(first.name, "counter", exceeded.iter().map(by_key).collect()));
     }
     let learners = view.metrics.learners.all();
     let [queue_sizes, with_percentiles @ ..] = learner_summaries(&learners);
-    families.extend(namespace_summaries(&namespaces).map(|set| summary_set(&set, [0.5])));
+    families.extend(namespace_summaries(namespaces).map(|set| summary_set(&set, [0.5])));
     families.push(summary_set(&queue_sizes, [0.5]));
     families.extend(with_percentiles.map(|set| summary_set(&set, [0.5, 0.9, 0.99])));
     for &basic in BasicSummary::ALL {

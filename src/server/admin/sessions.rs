@@ -12,10 +12,11 @@ use zkd_core::wire::ids::SessionId;
 use super::connections::socket_address;
 use super::four_letter_words::printable;
 use super::json::JsonContainer;
+use super::path_reader::PathReader;
 use super::sliced::{ENTRIES_AT_ONCE, ReportWriter, SortedBatches};
 use super::view::ServerView;
 
-pub(super) async fn dump(view: &ServerView, out: &mut ReportWriter) {
+pub(super) async fn dump(view: &ServerView, reader: &PathReader, out: &mut ReportWriter) {
     let now = view.clock.now();
     out.line("SessionTracker dump:");
     let ExpirySets { tracked, local } = view.event_loop.expiry_sets();
@@ -31,13 +32,13 @@ pub(super) async fn dump(view: &ServerView, out: &mut ReportWriter) {
     out.line(format_args!("ephemeral nodes dump:\nSessions with Ephemerals ({}):", owners.len()));
     for owner in owners {
         out.line(format_args!("{owner}:"));
-        put_ephemerals(view, owner, out, |out, path| out.line(format_args!("\t{}", printable(path)))).await;
+        put_ephemerals(view, reader, owner, out, |out, path| out.line(format_args!("\t{}", printable(path)))).await;
     }
     put_connections(view, out).await;
 }
 
 /// `dump` as JSON, without connections. A server that does not track sessions shows none.
-pub(super) async fn fields(view: &ServerView, out: &mut ReportWriter) {
+pub(super) async fn fields(view: &ServerView, reader: &PathReader, out: &mut ReportWriter) {
     out.open("expiry_time_to_session_ids", JsonContainer::Object);
     let tracked = view.event_loop.expiry_sets().tracked.unwrap_or_default();
     for (due, sessions) in tracked {
@@ -49,7 +50,7 @@ pub(super) async fn fields(view: &ServerView, out: &mut ReportWriter) {
     out.open("session_id_to_ephemeral_paths", JsonContainer::Object);
     for owner in owners(view) {
         out.open(&owner.0.to_string(), JsonContainer::List);
-        put_ephemerals(view, owner, out, ReportWriter::item).await;
+        put_ephemerals(view, reader, owner, out, ReportWriter::item).await;
         out.close();
     }
     out.close();
@@ -80,9 +81,10 @@ fn owners(view: &ServerView) -> Vec<SessionId> {
     view.database.read().tree().ephemeral_sessions().collect()
 }
 
-/// Calls `put` with the paths of a session's ephemerals, in Apache's order.
+/// Calls `put` with the paths of a session's ephemerals that `reader` may know, in Apache's order.
 async fn put_ephemerals(
     view: &ServerView,
+    reader: &PathReader,
     owner: SessionId,
     out: &mut ReportWriter,
     put: fn(&mut ReportWriter, String),
@@ -102,8 +104,10 @@ async fn put_ephemerals(
             last = part.last().copied();
         }
         out.each(ranks.end_pass(), |out, rank| {
-            let path = view.database.read().tree().ephemeral_path(owner, rank);
-            if let Some(path) = path {
+            let database = view.database.read();
+            if let Some(path) = database.tree().ephemeral_path(owner, rank)
+                && reader.may_name(&database, &path)
+            {
                 put(out, path);
             }
         })

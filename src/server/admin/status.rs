@@ -45,7 +45,7 @@ fn put_status(view: &ServerView, out: &mut String) {
     let (statistics, latency) = (&view.statistics, view.statistics.latency());
     let (zxid, znodes) = {
         let database = view.database.read();
-        (database.last_zxid(), database.tree().len())
+        (database.last_zxid(), database.tree().reported_len())
     };
     let mean = format_java_rounded(latency.mean_ms);
     let _ = writeln!(out, "Latency min/avg/max: {}/{mean}/{}", latency.min_ms, latency.max_ms);
@@ -69,7 +69,7 @@ pub(super) fn server_stats(view: &ServerView) -> Fields {
     let mode = view.mode();
     let (zxid, znodes) = {
         let database = view.database.read();
-        (database.last_zxid(), database.tree().len())
+        (database.last_zxid(), database.tree().reported_len())
     };
     let ResponseBytes { last, min, max } = view.statistics.response_bytes();
     let mut fields = vec![

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 use zkd_core::database::auth::AuthConfig;
-use zkd_core::database::pipeline::{ClientConnection, ClientPortKind, Database, ServerStatistics};
+use zkd_core::database::pipeline::{ClientConnection, Database, ServerStatistics};
 use zkd_core::database::tree::{Tree, TreeOptions};
 use zkd_core::metrics::{AdvancedSummary, Metrics};
 use zkd_core::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus, VoterTooSmall};
@@ -132,9 +132,13 @@ pub(super) fn view_of(
     }
 }
 
+fn asker() -> Arc<ClientConnection> {
+    ClientConnection::new(ConnectionId(1), ([127, 0, 0, 1], 1).into(), WallTime::UNIX_EPOCH, Arc::default())
+}
+
 fn ask(words: &FourLetterCommands, word: &str) -> String {
     let word = *word.as_bytes().first_chunk().unwrap();
-    match words.answer(word, b"", ClientPortKind::Plain) {
+    match words.answer(word, b"", &asker()) {
         WordResponse::Text(text) => text,
         WordResponse::Deferred(work) => work(),
         WordResponse::Sliced(slices) => String::from_utf8(slices.flatten().collect()).unwrap(),
@@ -299,14 +303,14 @@ fn words_that_are_not_in_the_whitelist_are_refused() {
     assert_eq!(ask(&words, "ruok"), "imok");
     assert_eq!(ask(&words, "stat"), "stat is not executed because it is not in the whitelist.\n");
     assert!(ask(&words, "srvr").starts_with("Zookeeper version: 3.9.6-"));
-    assert!(matches!(words.answer(*b"\0\0\0\x2d", b"", ClientPortKind::Plain), WordResponse::NotAWord));
+    assert!(matches!(words.answer(*b"\0\0\0\x2d", b"", &asker()), WordResponse::NotAWord));
 }
 
 #[test]
 fn stmk_needs_a_mask() {
     let words = words("*");
-    assert!(matches!(words.answer(*b"stmk", b"\0\0", ClientPortKind::Plain), WordResponse::Incomplete));
-    let masked = words.answer(*b"stmk", &420i64.to_be_bytes(), ClientPortKind::Plain);
+    assert!(matches!(words.answer(*b"stmk", b"\0\0", &asker()), WordResponse::Incomplete));
+    let masked = words.answer(*b"stmk", &420i64.to_be_bytes(), &asker());
     assert!(matches!(masked, WordResponse::Text(mask) if mask == "420"));
 }
 

@@ -26,7 +26,7 @@ const CLIENTS_AGE_MAX: Millis = Millis(60_000);
 /// If there is less time between two calls, the second one returns the rates of the first.
 const CLIENTS_AGE_MIN: Millis = Millis(900);
 
-pub(super) fn top(view: &ServerView, reader: PathReader<'_>) -> Fields {
+pub(super) fn top(view: &ServerView, reader: &PathReader) -> Fields {
     let shown = |path: &str| reader.shorten(&view.database.read(), path);
     let now = view.clock.now().instant;
     let connections = view.connections.all();
@@ -46,16 +46,27 @@ pub(super) fn top(view: &ServerView, reader: PathReader<'_>) -> Fields {
         rows.iter().map(|(size, path)| object(vec![field("path", shown(path)), field(name, *size)])).collect::<Json>()
     };
     let rates = client_rates(view, &connections, now);
+    // Addresses and sessions are among Apache's statistics, but the names of users are not.
+    let clients = |mut rows: Vec<Json>| {
+        for row in &mut rows {
+            if let Json::Object(fields) = row
+                && !matches!(reader, PathReader::Operator)
+            {
+                fields.retain(|(name, _)| name != "user");
+            }
+        }
+        Json::List(rows)
+    };
     vec![
         field("requests", rates.total.map_or(Json::Null, Json::from)),
         field("event_loop_percent", rates.event_loop_percent.map_or(Json::Null, Json::from)),
-        field("clients", rates.busiest.into_iter().collect::<Json>()),
+        field("clients", clients(rates.busiest)),
         field("paths", paths(busy.paths)),
         field("prefixes", paths(busy.prefixes)),
         field("slow", slow_requests(view, shown)),
         field("largest", sizes("bytes", &tree.largest)),
         field("children", sizes("children", &tree.children)),
-        field("watches", most_watches(view)),
+        field("watches", clients(most_watches(view))),
         field("ephemerals", most_ephemerals(view, &connections)),
         field("connections", most_connections(&connections)),
     ]
@@ -193,7 +204,7 @@ impl LargestPaths {
     }
 }
 
-fn most_watches(view: &ServerView) -> Json {
+fn most_watches(view: &ServerView) -> Vec<Json> {
     let database = view.database.read();
     let most = database.with_watches(|watches| watches.most(ROWS_MAX));
     let rows: Vec<_> =

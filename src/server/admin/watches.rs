@@ -5,6 +5,7 @@ use zkd_core::wire::ids::SessionId;
 use zkd_core::wire::text::is_harmful;
 
 use super::json::{Fields, JsonContainer, field};
+use super::path_reader::PathReader;
 use super::sliced::{ENTRIES_AT_ONCE, ReportForm, ReportWriter, SLICE_BYTES, SortedBatches};
 use super::view::ServerView;
 
@@ -31,22 +32,29 @@ pub(super) fn summary(view: &ServerView) -> Fields {
 }
 
 /// `wchc` and `watches`.
-pub(super) async fn by_session(view: &ServerView, form: ReportForm, out: &mut ReportWriter) {
+pub(super) async fn by_session(view: &ServerView, reader: &PathReader, form: ReportForm, out: &mut ReportWriter) {
     if form == ReportForm::Json {
         out.open("session_id_to_watched_paths", JsonContainer::Object);
     }
     for watcher in with_watches(view, WatchTable::watcher_ids) {
-        put_watcher(view, watcher, form, out).await;
+        put_watcher(view, reader, watcher, form, out).await;
     }
     end(form, out);
 }
 
-async fn put_watcher(view: &ServerView, watcher: WatcherId, form: ReportForm, out: &mut ReportWriter) {
+async fn put_watcher(
+    view: &ServerView,
+    reader: &PathReader,
+    watcher: WatcherId,
+    form: ReportForm,
+    out: &mut ReportWriter,
+) {
     let Some(session) = session_of(view, watcher) else { return };
     let mut slots = with_watches(view, |watches| watches.slots_of(watcher)).peekable();
     let mut has_begun = false;
     while slots.peek().is_some() {
-        let paths = with_watches(view, |watches| next_paths(watches, watcher, &mut slots));
+        let mut paths = with_watches(view, |watches| next_paths(watches, watcher, &mut slots));
+        paths.retain(|path| reader.may_name(&view.database.read(), path));
         // Another client may have taken over the watcher's number.
         if session_of(view, watcher) != Some(session) {
             break;
@@ -84,7 +92,7 @@ fn next_paths(watches: &WatchTable, watcher: WatcherId, slots: impl Iterator<Ite
 }
 
 /// `wchp` and `watches_by_path`.
-pub(super) async fn by_path(view: &ServerView, form: ReportForm, out: &mut ReportWriter) {
+pub(super) async fn by_path(view: &ServerView, reader: &PathReader, form: ReportForm, out: &mut ReportWriter) {
     if form == ReportForm::Json {
         out.open("path_to_session_ids", JsonContainer::Object);
     }
@@ -98,7 +106,9 @@ pub(super) async fn by_path(view: &ServerView, form: ReportForm, out: &mut Repor
             out.pause().await;
         }
         for path in paths.end_pass() {
-            put_path(view, &path, form, out).await;
+            if reader.may_name(&view.database.read(), &path) {
+                put_path(view, &path, form, out).await;
+            }
             out.pause().await;
         }
     }

@@ -9,6 +9,7 @@ use std::path::{self, Path};
 use tracing::Level;
 use zkd_client::admin_api::http_client::AdminUrl;
 use zkd_client::admin_api::overview::Endpoint;
+use zkd_client::admin_api::{CONSOLE_LINK_LIFETIME, console_link};
 use zkd_core::config::{Config, ConsoleAccess, HostPort, ServerRole, is_wildcard};
 use zkd_io::terminal::safe_text::Safe;
 
@@ -80,7 +81,15 @@ fn rows(settings: &ServerSettings, server: &Server) -> Vec<Row> {
     if config.log_dir() != config.data_dir {
         rows.push(Row::new("Transaction log", absolute(config.log_dir())));
     }
-    rows.push(Row::new("Console", console(config, admin)));
+    match console_url(config, admin) {
+        Ok(url) => {
+            let needs_certificate = url.starts_with("https:") && config.admin.needs_certificates;
+            let condition = if needs_certificate { " (needs a client certificate)" } else { "" };
+            rows.push(Row::new("Console", format!("{url}{condition}")));
+            rows.extend(login_link(server, &url).map(|link| Row::new("Log in", link)));
+        }
+        Err(reason) => rows.push(Row::new("Console", format!("off ({reason})"))),
+    }
     let command = first_command::choose(config, client_port, admin);
     if let Some(line) = command.line() {
         rows.push(Row::new("Try", line));
@@ -97,30 +106,46 @@ fn absolute(directory: &Path) -> String {
 }
 
 /// The console's URL, or why there is none.
-fn console(config: &Config, admin: Option<&AdminUrl>) -> String {
+fn console_url(config: &Config, admin: Option<&AdminUrl>) -> Result<String, &'static str> {
     if !config.admin.enabled {
-        return "off (admin.enableServer=false)".to_owned();
+        return Err("admin.enableServer=false");
     }
     let Some(admin) = admin else {
-        return "off (the admin server could not open its port)".to_owned();
+        return Err("the admin server could not open its port");
     };
     if config.admin.console == ConsoleAccess::Off {
-        return "off (admin.console=off)".to_owned();
+        return Err("admin.console=off");
     }
     if admin.commands.is_empty() {
-        return "off (admin.commandURL=/ takes its URL)".to_owned();
+        return Err("admin.commandURL=/ takes its URL");
     }
     let local = Endpoint::on_this_machine(Some(&admin.host), admin.port);
     if !admin.secure {
-        return format!("http://{local}/");
+        return Ok(format!("http://{local}/"));
     }
     // A browser checks the name in the certificate, and a member's certificate is for the host in its `server.N` entry.
     let address = match member_host(config) {
         Some(host) if is_wildcard(&admin.host) => HostPort::new(Some(host), admin.port).to_string(),
         Some(_) | None => local.to_string(),
     };
-    let condition = if config.admin.needs_certificates { " (needs a client certificate)" } else { "" };
-    format!("https://{address}/{condition}")
+    Ok(format!("https://{address}/"))
+}
+
+/// A link that logs its reader in, unless the greeting may be stored.
+fn login_link(server: &Server, url: &str) -> Option<String> {
+    if !logging::is_text_on_terminal() || env::var_os(IMAGE_VARIABLE).is_some() || is_system_console() {
+        return None;
+    }
+    let link = console_link(url, &server.console_logins()?.link_for_own_user().ok()?);
+    Some(format!("{link} (works once, within {} minutes)", CONSOLE_LINK_LIFETIME.as_secs() / 60))
+}
+
+/// Whether the log's terminal is `/dev/console`. Container runtimes bind a container's terminal there, and store its output.
+fn is_system_console() -> bool {
+    match (rustix::fs::fstat(std::io::stderr()), rustix::fs::stat("/dev/console")) {
+        (Ok(terminal), Ok(console)) => terminal.st_rdev == console.st_rdev,
+        _ => false,
+    }
 }
 
 /// The host in this server's `server.N` entry, unless it stands for all addresses.
@@ -158,7 +183,7 @@ mod tests {
     fn the_url_of_the_console_is_one_that_a_browser_can_open() {
         let url = |lines: &str, id, host| {
             let config = config(lines, id);
-            console(&config, Some(&AdminUrl::new(host, 81, config.admin.has_tls())))
+            console_url(&config, Some(&AdminUrl::new(host, 81, config.admin.has_tls()))).unwrap()
         };
         assert_eq!(url("", 1, "::"), "http://localhost:81/");
         assert_eq!(url("", 1, "0.0.0.0"), "http://localhost:81/");
@@ -167,8 +192,6 @@ mod tests {
         assert_eq!(url(&secure, 1, "::"), "https://zk1:81/");
         assert_eq!(url(&secure, 1, "10.0.0.1"), "https://10.0.0.1:81/");
         assert_eq!(url(&secure, 2, "::"), "https://localhost:81/");
-        let mutual = format!("{secure}admin.needClientAuth=true");
-        assert_eq!(url(&mutual, 1, "::"), "https://zk1:81/ (needs a client certificate)");
     }
 
     #[test]

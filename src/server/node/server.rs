@@ -45,7 +45,7 @@ use super::ports::http_ports::HttpPorts;
 use super::recovery::server_data::ServerData;
 use super::server_error::ServerError;
 use super::server_view::{client_context, server_view};
-use crate::admin::{BackupService, ConfigReloader, ServerView, announce, start_history, user_name};
+use crate::admin::{BackupService, ConfigReloader, ConsoleLogins, ServerView, announce, start_history, user_name};
 
 /// How long a start waits for the directories of a server that may be exiting.
 const PREDECESSOR_EXITS_WITHIN: Duration = Duration::from_secs(3);
@@ -78,6 +78,7 @@ pub struct Server {
     disk: Arc<RealDisk>,
     /// `None` on a standalone server.
     election_port: Option<ElectionPort>,
+    console_logins: Option<Arc<ConsoleLogins>>,
 }
 
 impl Server {
@@ -107,7 +108,7 @@ impl Server {
         check_client_ports_free(settings, &threads)?;
         let (data, recovered, repair) =
             ServerData::recover(settings, disk, &metrics, random_seed(&*clock), clock.now())?;
-        let peer = new_peer(settings, &data, recovered, &metrics, &*clock).with_repair_state(clock.now(), repair);
+        let peer = new_peer(settings, &data, recovered, &metrics, &*clock)?.with_repair_state(clock.now(), repair);
 
         // From here on, requests and packets may come in. They wait in `inbox` until the event loop runs.
         let (event_loop, inbox) = EventLoopHandle::new(&threads.event_loop);
@@ -164,7 +165,7 @@ impl Server {
         start_purging(settings, &data.snapshots, &event_loop)?;
         watch_memory(settings, &view, &event_loop)?;
         start_history(view.clone())?;
-        http_ports.serve(view.clone(), backups)?;
+        let console_logins = http_ports.serve(view.clone(), backups)?;
         log_started(listening, began.elapsed(), settings);
         audit(&view, "serverStart", "success");
         Ok(Self {
@@ -178,6 +179,7 @@ impl Server {
             displaced,
             disk: data.disk,
             election_port,
+            console_logins,
         })
     }
 
@@ -185,6 +187,12 @@ impl Server {
     #[must_use]
     pub const fn view(&self) -> &ServerView {
         &self.view
+    }
+
+    /// The logins of the console, if there is an admin server.
+    #[must_use]
+    pub fn console_logins(&self) -> Option<&ConsoleLogins> {
+        self.console_logins.as_deref()
     }
 
     /// Where the plaintext client port listened when the server started.
@@ -289,11 +297,11 @@ fn new_peer(
     recovered: RecoveredState,
     metrics: &Arc<Metrics>,
     clock: &dyn Clock,
-) -> QuorumPeer {
+) -> std::io::Result<QuorumPeer> {
     // A different seed from the database's: session ids depend on it, and clients must not learn from them how the database
     // hashes names.
-    let config = peer_config(settings, &data.database, metrics, random_seed(clock));
-    QuorumPeer::new(config, recovered, clock.now())
+    let config = peer_config(settings, &data.database, metrics, random_seed(clock))?;
+    Ok(QuorumPeer::new(config, recovered, clock.now()))
 }
 
 /// `None` without `reconfigEnabled`.

@@ -48,7 +48,7 @@ enum AppCommand {
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Lock an application out, and close its connections. Its znodes stay.
+    /// Lock an application out, and close its sessions. Its znodes stay.
     Remove {
         /// The application's name.
         name: String,

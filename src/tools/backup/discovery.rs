@@ -105,7 +105,7 @@ async fn survey_each(connector: &Connector, targets: &mut Targets) -> Vec<Vec<Me
 
 fn named_admin(server: &NamedServer, member: &Member) -> anyhow::Result<AdminUrl> {
     match server.routes.last() {
-        Some(Route::Admin(url)) => Ok(url.clone()),
+        Some(Route::Admin(url)) if member.admin.is_none() => Ok(url.clone()),
         _ => admin_of(member).cloned(),
     }
 }

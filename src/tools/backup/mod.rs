@@ -66,7 +66,8 @@ const SNAPSHOT_EVERY_DEFAULT: Duration = Duration::from_secs(24 * 3600);
     after_help = "\
     The backup is read from the admin server of the named member, by default localhost:8080. If that one fails, the other \
     members take over.\n\n\
-    It needs all permissions on the root znode. Without a login, the caller's address or certificate identifies it (--auth ip). \
+    It needs operator rights, which root and the server's user have on its host. Without a login, the caller's address or \
+    certificate identifies it to other members (--auth ip). \
     The variable ZKD_BACKUP_AUTH takes precedence over ZKD_AUTH.\n\n\
     A location belongs to one ensemble. Servers that neither continue its backups nor were restored from them are refused. If \
     another zkd backup is writing to the same directory, a single run waits until that one has copied everything up to now.\n\n\

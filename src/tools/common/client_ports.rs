@@ -5,7 +5,9 @@
 
 use anyhow::{Context, anyhow, bail, ensure};
 use futures_util::future::join_all;
-use zkd_client::admin_api::overview::{Endpoint, NamedServer, NoResponse, Route, Targets, ask, collect};
+use zkd_client::admin_api::overview::{
+    Endpoint, NamedServer, NoResponse, Route, Targets, are_two_processes, ask, collect,
+};
 use zkd_client::{Chroot, ConnectString, Security};
 
 use super::remote::Remote;
@@ -98,6 +100,16 @@ async fn ask_for_port(remote: &Remote, admin: Route) -> anyhow::Result<Endpoint>
         Targets { servers: vec![NamedServer { routes: vec![admin.clone()], id: None }], ..Targets::default() };
     let overview = collect(&remote.connector, &targets).await;
     let member = overview.members.into_iter().find(|member| member.named).unwrap_or_default();
+    // The client port of an Apache server has been checked already.
+    if let (Some(endpoint), Some(info)) = (&member.client, member.info.as_ref().filter(|info| info.ports.is_some())) {
+        let at_port = ask(&remote.connector, &endpoint.into(), "").await;
+        let at_port = at_port.with_context(|| format!("cannot connect to {endpoint}, the client port of {admin}"))?;
+        ensure!(
+            !are_two_processes(info, &at_port.info),
+            "{endpoint} is not the server that answers at {admin}, so nothing was sent to it. Behind a tunnel or a published \
+             port, forward the client port too, and name that"
+        );
+    }
     let ports = member.info.and_then(|info| info.ports);
     match (member.client, member.error, ports) {
         (Some(endpoint), ..) => Ok(endpoint),

@@ -180,9 +180,9 @@ impl ConnectArgs {
         let is_plain = |route: &Route| matches!(route, Route::Admin(url) if !url.secure);
         let allows_http = targets.servers.iter().any(|server| server.routes.iter().all(is_plain));
         let has_https = targets.servers.iter().flat_map(|server| &server.routes).any(is_https);
-        connector.guards_password = (security.has_tls() || has_https) && !allows_http;
+        connector.guards_password = (connector.guards_password || security.has_tls() || has_https) && !allows_http;
         connector.login = logins.last().cloned();
-        connector.is_host_user = logins.is_empty() && client.tls.outgoing_key_store().location.is_none();
+        connector.has_users_certificate = client.tls.outgoing_key_store().location.is_some();
         connector.timeout = match self.timeout {
             None => timeout_of_environment()?,
             given => given,

@@ -103,8 +103,7 @@ impl Remote {
         on_event: impl FnMut(ActionEvent),
     ) -> anyhow::Result<(A::Response, Value)> {
         let result = self.connector.act((admin_of(member)?, member.id), A::NAME, &request.parameters(), on_event).await;
-        let has_password = self.connector.login.as_ref().is_some_and(|login| !login.data.is_empty());
-        let advice = if has_password {
+        let advice = if self.connector.has_password() {
             "Check the name and the password"
         } else {
             "Log in, for example with --auth digest:super:PASSWORD, or run the command as root on its host"
@@ -178,6 +177,11 @@ pub(crate) fn admin_of(member: &Member) -> anyhow::Result<&AdminUrl> {
     let name = member.name();
     match (&member.admin, &member.info) {
         (Some(url), _) => Ok(url),
+        (None, Some(_)) if member.is_foreign => bail!(
+            "{name} is not at {}: a server of another ensemble answers there, so nothing was sent to it; name the right address \
+             with --server",
+            member.address
+        ),
         (None, None) => bail!("{name} does not answer ({})", member.error.as_deref().unwrap_or_default()),
         (None, Some(info)) => match info.ports.as_ref().map(|ports| &ports.admin) {
             None => {

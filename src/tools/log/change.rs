@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use zkd_core::database::tree::SecretZnode;
 use zkd_core::wire::ids::SessionId;
 use zkd_core::wire::path::is_inside;
 use zkd_core::wire::proto::{AclBytes, ErrorCode, OpCode};
@@ -84,6 +85,11 @@ impl Filter {
         }
         let whole = |what| LoggedChange { header, op: header.op, path: None, part: None, what };
         let mut show = |change: LoggedChange<'a>| {
+            // It is the first txn of a new database, so the secret would be in most output that somebody passes on.
+            if header.session == SessionId::NONE && change.path.is_some_and(|path| is_inside(path, SecretZnode::PARENT))
+            {
+                return;
+            }
             if self.path.as_ref().is_none_or(|top| change.path.is_some_and(|path| is_inside(path, top))) {
                 each(&change);
             }

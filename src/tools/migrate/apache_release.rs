@@ -6,7 +6,7 @@ use std::{fmt, fs};
 
 use zkd_client::admin_api::overview::{Endpoint, four_letter_word};
 use zkd_core::config::Config;
-use zkd_core::database::tree::{SettingsZnode, Tree};
+use zkd_core::database::tree::{SecretZnode, SettingsZnode, Tree};
 use zkd_core::wire::ids::{Sid, Zxid};
 use zkd_core::wire::proto::Perms;
 
@@ -170,7 +170,8 @@ impl UnreadableZnodes {
         let mut found = Self::default();
         for (path, znode) in tree.walk_paths() {
             // No application creates anything below zkd's own znodes.
-            let is_own = [SettingsZnode::PARENT, SettingsZnode::PATH].contains(&path.as_str());
+            let is_own = [SettingsZnode::PARENT, SettingsZnode::PATH, SecretZnode::PARENT, SecretZnode::PATH]
+                .contains(&path.as_str());
             if is_own || znode.world_perms().intersects(Perms::READ) {
                 continue;
             }

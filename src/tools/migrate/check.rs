@@ -112,7 +112,7 @@ impl Takeover<'_> {
         self.check_admin_commands(&config, &tree, release, &mut report);
         report.lines_to_add.extend(report.additions.iter().map(|(key, value)| format!("{key}={value}")));
         report.warnings.extend(apache_release::newcomer_warning(&config));
-        report.rollback = rollback::advice(&config, &tree.shared, &self.comparison, &self.apache, release);
+        report.rollback = rollback::advice(&config, &tree, &self.comparison, &self.apache, release);
 
         // Sections and ports can share a file.
         for list in [&mut report.problems, &mut report.warnings, &mut report.notes] {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use indicatif::HumanBytes;
 use zkd_core::config::{Config, DataLimit, HIDDEN, MatchBy, NoteLevel, ServerRole, SharedSettings};
-use zkd_core::database::auth::{AuthConfig, SavedSettings, SettingsInForce};
+use zkd_core::database::auth::{AuthConfig, SavedSettings, SessionPasswords, SettingsInForce};
 use zkd_core::database::pipeline::Database;
 use zkd_core::database::storage::Dir;
 use zkd_core::database::storage::disk::read_if_exists;
@@ -31,6 +31,8 @@ use super::report::{Data, MigrationReport};
 pub(super) struct TreeFindings {
     /// The shared settings that a starting server would have, from the tree and from its own copy.
     pub(super) shared: SharedSettings,
+    /// Whether the passwords of sessions come from a secret.
+    pub(super) has_session_secret: bool,
     pub(super) unreadable: UnreadableZnodes,
     pub(super) root_acl: RootAcl,
     /// `None` if the data could not be loaded.
@@ -124,7 +126,7 @@ fn check_data(
     };
     data.replayed_txns = recovered.replayed;
     data.last_zxid = recovered.last_zxid.to_string();
-    data.znodes = database.tree().len() + 1;
+    data.znodes = database.tree().reported_len() + 1;
     data.data_bytes = database.tree().memory_bytes();
     data.data_max_bytes = check_data_limit(data.data_bytes, settings, report);
     data.ephemerals = database.tree().num_ephemerals();
@@ -150,8 +152,10 @@ fn check_data(
     }
     data.changes_at_start = disk.changes();
     report.data = Some(data);
+    let secrets = config.with_shared(&shared).0.applications.session_secrets;
     Ok(TreeFindings {
         shared,
+        has_session_secret: SessionPasswords::new(&secrets, database.tree()).has_secret(),
         unreadable: UnreadableZnodes::of(database.tree()),
         root_acl: RootAcl::of(database.tree()),
         last_zxid: Some(recovered.last_zxid),

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use zkd_core::config::{Config, SharedSettings};
+use zkd_core::config::Config;
 
 use super::apache_launch::ApacheLaunch;
 use super::apache_release::ApacheRelease;
 use super::comparison::{SettingsComparison, property_of, shown};
+use super::data::TreeFindings;
 
 const FACTORY: &str = "zookeeper.serverCnxnFactory";
 
-/// One sentence for each thing to know. `shared` are the shared settings in the data. If the `release` is unknown,
-/// the advice is for all.
+/// One sentence for each thing to know. If the `release` is unknown, the advice is for all.
 pub(super) fn advice(
     config: &Config,
-    shared: &SharedSettings,
+    tree: &TreeFindings,
     comparison: &SettingsComparison,
     apache: &ApacheLaunch,
     release: Option<ApacheRelease>,
@@ -50,15 +50,15 @@ pub(super) fn advice(
             None => format!("Apache needs the line {}", shown(&one.key, value)),
         });
     }
-    if config.with_shared(shared).0.applications.session_secrets.iter().any(Option::is_some) {
-        advice.push("sessions expire when they move to Apache, unless you first change sessionSecret to none; see docs/operator-guide/confinement.md".to_owned());
+    if tree.has_session_secret {
+        advice.push("sessions expire when they move to Apache, unless you first change sessionSecret to none; see docs/operator-guide/security.md".to_owned());
     }
     let list = |keys: BTreeSet<&str>| Some(Vec::from_iter(keys).join(", ")).filter(|list| !list.is_empty());
     advice.extend(
         list(comparison.view.own_lines().collect())
             .map(|keys| format!("Apache does not enforce zkd's own settings: {keys}")),
     );
-    let in_effect = shared.iter().map(|(key, _)| key).filter(|key| config.sharing.accepts(key));
+    let in_effect = tree.shared.iter().map(|(key, _)| key).filter(|key| config.sharing.accepts(key));
     advice.extend(list(in_effect.collect()).map(|keys| {
         format!("Apache does not enforce the shared settings, so earlier passwords and revoked keys work again: {keys}")
     }));

@@ -211,7 +211,7 @@ fn describe(point: &PointInTime, found: &LogPosition, database: &Database, read:
     };
     format!(
         "the database after transaction {last}{before}: {} znodes, {} sessions ({} and {} transactions of the log)\n",
-        database.tree().len(),
+        database.tree().reported_len(),
         database.sessions().len(),
         read.snapshot.name,
         read.replayed

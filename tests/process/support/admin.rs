@@ -8,6 +8,8 @@ use super::{Server, TIMEOUT};
 /// The line of zoo.cfg for an admin server at the server's own address. Its port stays the same after a restart, and no other
 /// test's server can take it in between.
 pub(crate) const ADMIN_SERVER: &str = "admin.enableServer=true\n";
+/// The same, with an operator's rights for [`ask_admin`].
+pub(crate) const OPEN_ADMIN_SERVER: &str = "admin.enableServer=true\nadmin.operators=ip:127.0.0.1\n";
 /// The lines for an admin server on a free port of 127.0.0.1, the address in the tests' certificates.
 pub(crate) const LOCALHOST_ADMIN_SERVER: &str =
     "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort=0\n";
@@ -37,12 +39,17 @@ pub(crate) fn admin_address(server: &Server) -> SocketAddr {
     server.logged_address("the admin server is ready")
 }
 
-/// Runs a command. Each line in `headers` ends with a line end.
+/// Runs a command as the caller's address. Each line in `headers` ends with a line end.
 pub(crate) fn ask_admin(address: SocketAddr, method: &str, command: &str, headers: &str, body: &[u8]) -> Answer {
+    ask_http(address, method, &format!("/commands/{command}"), &format!("Authorization: ip\r\n{headers}"), body)
+}
+
+/// Sends any request.
+pub(crate) fn ask_http(address: SocketAddr, method: &str, path: &str, headers: &str, body: &[u8]) -> Answer {
     let mut stream = TcpStream::connect(address).expect("connected");
     stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout above 0");
     let head = format!(
-        "{method} /commands/{command} HTTP/1.1\r\nHost: x\r\nAuthorization: ip\r\nConnection: close\r\n{headers}Content-Length: {}\r\n\r\n",
+        "{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}Content-Length: {}\r\n\r\n",
         body.len()
     );
     stream.write_all(&[head.as_bytes(), body].concat()).expect("sent");

@@ -3,6 +3,7 @@
 
 mod admin;
 mod authority;
+mod browser;
 mod client;
 mod command;
 mod ensemble;
@@ -14,8 +15,11 @@ mod terminal;
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub(crate) use admin::{ADMIN_SERVER, Answer, LOCALHOST_ADMIN_SERVER, admin_address, ask_admin};
+pub(crate) use admin::{
+    ADMIN_SERVER, Answer, LOCALHOST_ADMIN_SERVER, OPEN_ADMIN_SERVER, admin_address, ask_admin, ask_http,
+};
 pub(crate) use authority::Authority;
+pub(crate) use browser::Browser;
 pub(crate) use client::{Client, EPHEMERAL, PERSISTENT, path_body};
 pub(crate) use command::{binary, command, succeed, zkd};
 pub(crate) use ensemble::Ensemble;

@@ -28,7 +28,7 @@ from support.ensemble import Ensemble, zkd
 from support.ports import reserve_port
 from support.program import argument_parser
 from support.request_bodies import delete_body, read_body, set_acl_body, set_data_body
-from support.servers import Apache39, Zkd, four_letter_word, mntr
+from support.servers import APACHES_PASSWORDS, Apache39, Zkd, four_letter_word, mntr
 from support.waiting import PATIENCE_SECONDS
 
 JETTY_JARS = ("jetty9-server", "jetty9-servlet", "jetty9-http", "jetty9-io", "jetty9-util", "jetty9-util-ajax",
@@ -79,7 +79,8 @@ RESET_COMMANDS = ("crst", "connection_stat_reset", "srst", "stat_reset")
 
 def admin_settings(more=None):
     """Without a limit for snapshots. With one, it would depend on the machine which of them come too soon."""
-    return {"admin.enableServer": "true", "admin.serverAddress": "127.0.0.1", "admin.serverPort": str(reserve_port()),
+    as_in_apache = {**APACHES_PASSWORDS, "admin.backup.allowAnonymous": "true"}
+    return {"admin.enableServer": "true", "admin.serverAddress": "127.0.0.1", "admin.serverPort": str(reserve_port()), **as_in_apache,
             "admin.rateLimiterIntervalInMS": "1", **(more or {})}
 
 

@@ -41,7 +41,8 @@ TESTS = (
     actions.an_application_is_shown_against_its_limits,
     actions.everything_works_with_tls_only,
     rights.others_change_nothing,
-    rights.an_invented_login_from_elsewhere_cannot_act,
+    rights.an_invented_login_from_elsewhere_is_refused,
+    rights.a_link_logs_in_once,
     rights.settings_limit_the_console,
     data.many_children_are_usable,
 )

@@ -86,7 +86,7 @@ def check_thread_limit(binary: str) -> str:
     def limit_threads(member: Member, count: int) -> None:
         subprocess.run([*AS_USER, "prlimit", "--pid", str(member.server.pid), "--nproc=%d:" % count], check=True)
 
-    with Ensemble(kind, 3, {"admin.enableServer": "true", "admin.rateLimiterIntervalInMS": "0"}) as ensemble:
+    with Ensemble(kind, 3, {"admin.enableServer": "true", "admin.rateLimiterIntervalInMS": "0", "admin.operators": "ip:127.0.0.1"}) as ensemble:
         leader = ensemble.wait_for_roles()
         for member in ensemble:
             limit_threads(member, 1)

@@ -360,7 +360,7 @@ def main():
     args = parser.parse_args()
     replies, session_ids = {}, {}
     # All seeds use the same servers, so that each one finds what the earlier ones have left.
-    server = servers.Zkd(args.zkd, extra=SETTINGS) if args.zkd else servers.Apache39(extra=SETTINGS)
+    server = servers.Zkd(args.zkd, extra=SETTINGS | servers.APACHES_PASSWORDS) if args.zkd else servers.Apache39(extra=SETTINGS)
     with server, servers.Apache39(extra=SETTINGS) as apache:
         for seed in range(args.seed, args.seed + args.seeds):
             comparison = Comparison([server.port, apache.port], seed, session_ids)

@@ -14,6 +14,7 @@ import sys
 
 from support.ensemble import Ensemble, apache39, zkd
 from support.program import argument_parser
+from support.servers import APACHES_PASSWORDS
 from support.waiting import wait_until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -62,7 +63,8 @@ def main():
     parser.add_argument("--apache", action="store_true", help="replay against Apache ZooKeeper 3.9 instead")
     args = parser.parse_args()
     kind = apache39 if args.apache else zkd(args.zkd)
-    with kind(extra=DEFAULT) as default, kind(extra=EXTENDED) as extended, read_only_server(kind) as read_only:
+    with (kind(extra=DEFAULT | APACHES_PASSWORDS) as default, kind(extra=EXTENDED | APACHES_PASSWORDS) as extended,
+          read_only_server(kind) as read_only):
         are_right = replay("--default", addresses(default), "--ext", addresses(extended), "--ro", addresses(read_only))
     with Ensemble(kind, 3, SUPER_USER) as ensemble:
         ensemble.wait_for_roles()

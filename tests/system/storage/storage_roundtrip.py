@@ -197,8 +197,8 @@ def check_old_ttls(zkd):
 def main():
     binary = argument_parser(__doc__).parse_args().zkd
 
-    def zkd(**kwargs):
-        return servers.Zkd(binary, **kwargs)
+    def zkd(extra=None, **kwargs):
+        return servers.Zkd(binary, extra=servers.APACHES_PASSWORDS | (extra or {}), **kwargs)
 
     apache38, apache39 = servers.Apache38, servers.Apache39
     znodes = turns = 0

@@ -196,6 +196,8 @@ class Client:
                         raise Refused(error)
                 found[at] = (*data_of(data[3]), acl_of(acl[3]))
                 waiting += [at.rstrip("/") + "/" + child for child in children_of(children[3])]
+            # Apache lists the znode of a generated secret, which only the superuser can read.
+            waiting = [path for path in waiting if path != "/zookeeper/sessionSecret"] if "/zookeeper" in batch else waiting
         return found
 
     def close(self):

@@ -24,6 +24,9 @@ STOP_SECONDS = 60
 LOG_TAIL_CHARACTERS = 6000
 NOT_SERVING = b"This ZooKeeper instance is not currently serving requests\n"
 
+# For a comparison of zxids or session passwords with Apache: a generated secret would take the first zxid.
+APACHES_PASSWORDS = {"sessionSecret": "none"}
+
 # With these options a JVM needs less CPU time to start, and is slower in the long run. So Apache servers get them only if
 # scripts/test-peers sets this variable, and never in a measurement.
 QUICK_START_VARIABLE = "ZKD_TEST_QUICK_JVM"

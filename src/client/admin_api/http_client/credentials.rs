@@ -37,6 +37,17 @@ impl Credentials {
         (is_whole && !scheme.is_empty()).then(|| Self { scheme: scheme.to_owned(), data: data.to_owned() })
     }
 
+    /// The digest login in a header `Authorization`, if it has one.
+    #[must_use]
+    pub fn password_in_header(header: &str) -> Option<Self> {
+        let data = match header.trim_end().split_once(' ')? {
+            ("digest", data) => data.to_owned(),
+            (DIGEST_IN_BASE64, data) => String::from_utf8(BASE64_STANDARD.decode(data).ok()?).ok()?,
+            _ => return None,
+        };
+        Some(Self { scheme: "digest".to_owned(), data })
+    }
+
     /// The value of the header `Authorization`.
     pub fn header(&self) -> String {
         let Self { scheme, data } = self;

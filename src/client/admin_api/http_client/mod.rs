@@ -1,6 +1,7 @@
 //! A client of the admin server, for the tools and for a member that asks the others.
 
 mod credentials;
+mod destination;
 mod url;
 
 use std::net::SocketAddr;
@@ -9,6 +10,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 pub use credentials::{Credentials, DIGEST_IN_BASE64};
+use destination::socket_for_login;
+pub use destination::{ExpectedServer, host_socket_address};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
@@ -16,13 +19,11 @@ use hyper::http::request::Builder;
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 pub use url::{ADMIN_PORT, AdminUrl, HostSocket};
 use zkd_core::config::{TlsConfig, TlsSettings, is_loopback};
 use zkd_io::security::tls::{ClientTls, Stream, TlsError};
-use zkd_io::sockets::local_peer::{listens_at, root_or_own_user};
 
 use super::overview::{Endpoint, NoResponse, addresses_of, open};
 
@@ -50,8 +51,9 @@ pub struct Connector {
     pub guards_password: bool,
     /// The login at admin servers. Without one, the caller's address and certificate identify it.
     pub login: Option<Credentials>,
-    /// Whether the user has given no credentials, and so is whoever the operating system says, to a server on this host.
-    pub is_host_user: bool,
+    /// Whether the user has given a certificate. A caller without credentials is whoever the operating system says, to a server
+    /// on this host.
+    pub has_users_certificate: bool,
     /// How long a server may be silent. `None`: a default that suits the request.
     pub timeout: Option<Duration>,
 }
@@ -111,13 +113,9 @@ impl Connector {
             loaded.map(Arc::new).map_err(|error| failure = Some(error)).ok()
         };
         let (client_tls, admin_tls) = (load(&config.client), load(&config.quorum_settings));
-        (Self { client_tls, admin_tls, has_servers_certificates: true, ..Self::default() }, failure)
-    }
-
-    /// The same, with another login.
-    #[must_use]
-    pub fn with_login(&self, login: Credentials) -> Self {
-        Self { login: Some(login), is_host_user: false, ..self.clone() }
+        let guards_password = config.quorum
+            || [&config.client, &config.quorum_settings].iter().any(|tls| tls.key_store.location.is_some());
+        (Self { client_tls, admin_tls, has_servers_certificates: true, guards_password, ..Self::default() }, failure)
     }
 
     /// How long an admin server may be silent.
@@ -140,7 +138,8 @@ impl Connector {
     /// # Errors
     /// If there is no response.
     pub async fn page(&self, url: &AdminUrl, path: &str) -> Result<(StatusCode, String), AdminError> {
-        self.read_all(url, exchange(self, url, (Request::get(path), String::new()), self.admin_timeout()).await?).await
+        let request = (Request::get(path), String::new());
+        self.read_all(url, exchange(self, url, None, request, self.admin_timeout()).await?).await
     }
 
     async fn read_all(&self, url: &AdminUrl, response: Response<Incoming>) -> Result<(StatusCode, String), AdminError> {
@@ -170,9 +169,21 @@ impl Connector {
         result(url, command, status, text.as_bytes())
     }
 
-    pub(super) fn withholds_password(&self, url: &AdminUrl) -> bool {
-        let has_password = self.login.as_ref().is_some_and(|login| !login.data.is_empty());
-        has_password && self.guards_password && !url.secure && !is_loopback(&url.host)
+    /// Whether the login has a password that must not go to this server.
+    #[must_use]
+    pub fn withholds_password(&self, url: &AdminUrl) -> bool {
+        self.has_password() && self.guards_password && !url.secure && !is_loopback(&url.host)
+    }
+
+    /// Whether the login has a password.
+    #[must_use]
+    pub fn has_password(&self) -> bool {
+        self.login.as_ref().is_some_and(|login| !login.data.is_empty())
+    }
+
+    /// Whether the caller has no credentials for this server. A certificate is of no use without HTTPS.
+    fn uses_host_socket(&self, url: &AdminUrl) -> bool {
+        !self.has_password() && !(self.has_users_certificate && url.secure)
     }
 
     /// Sends a request with the login. `command` may have a query. Waits at most `time_limit` for the head of the response.
@@ -187,7 +198,20 @@ impl Connector {
         headers: HeaderMap,
         time_limit: Duration,
     ) -> Result<Response<Incoming>, AdminError> {
-        exchange(self, url, (self.request(method, url, command, headers)?, String::new()), time_limit).await
+        self.exchange_with_login(url, (self.request(method, url, command, headers)?, String::new()), time_limit).await
+    }
+
+    async fn exchange_with_login(
+        &self,
+        url: &AdminUrl,
+        request: (Builder, String),
+        time_limit: Duration,
+    ) -> Result<Response<Incoming>, AdminError> {
+        let limit = time_limit.min(self.admin_timeout());
+        let Ok(socket) = timeout(limit, socket_for_login(self, url)).await else {
+            return Err(AdminError::Connection { url: url.clone(), why: NoResponse::Late(limit) });
+        };
+        exchange(self, url, socket?, request, time_limit).await
     }
 
     fn request(
@@ -234,7 +258,7 @@ impl Connector {
         let request = self
             .request(Method::POST, url, action, HeaderMap::new())?
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        let response = exchange(self, url, (request, form), limit).await?;
+        let response = self.exchange_with_login(url, (request, form), limit).await?;
         let status = response.status();
         let (mut body, mut text) = (response.into_body(), BytesMut::new());
         // Everything but progress and items belongs to the result. Other servers' errors have several lines.
@@ -294,6 +318,7 @@ fn failure(url: &AdminUrl, why: &str) -> AdminError {
 async fn exchange(
     connector: &Connector,
     url: &AdminUrl,
+    host_socket: Option<UnixStream>,
     (request, body): (Builder, String),
     time_limit: Duration,
 ) -> Result<Response<Incoming>, AdminError> {
@@ -304,8 +329,12 @@ async fn exchange(
     let exchange = async {
         let request = request.map_err(|error| other(&error))?;
         let limit = time_limit.min(connector.admin_timeout());
-        let stream =
-            timeout(limit, connect(connector, url, &addresses)).await.unwrap_or(Err(NoResponse::Late(limit)))?;
+        let stream = match host_socket {
+            Some(socket) => Stream::Local(Box::new(socket)),
+            None => {
+                timeout(limit, connect(connector, url, &addresses)).await.unwrap_or(Err(NoResponse::Late(limit)))?
+            }
+        };
         // After Ctrl-C, the server must end an action at once.
         if request.method() == Method::POST {
             let _noticed_later = stream.reset_at_end();
@@ -320,34 +349,12 @@ async fn exchange(
 }
 
 async fn connect(connector: &Connector, url: &AdminUrl, addresses: &[SocketAddr]) -> Result<Stream, NoResponse> {
-    if let Some(host_socket) = url.host_socket.as_ref().filter(|_| connector.is_host_user)
-        && let Ok(socket) = connect_on_host(host_socket).await
-    {
-        return Ok(Stream::Local(Box::new(socket)));
-    }
     let tls = match (url.secure, &connector.admin_tls) {
         (false, _) => None,
         (true, Some(tls)) => Some(Arc::clone(tls)),
         (true, None) => Some(Arc::new(ClientTls::new(&TlsSettings::default()).map_err(|_| NoResponse::NeedsTls)?)),
     };
     open(&Endpoint { host: url.host.clone(), port: url.port, tls }, addresses).await
-}
-
-/// Where root and the server's own user reach the admin server whose `info` has this `host_socket`.
-pub fn host_socket_address(name: &str) -> std::io::Result<std::os::unix::net::SocketAddr> {
-    zkd_io::platform::abstract_address(format!("zkd/admin/{name}").as_bytes())
-}
-
-/// Fails if the server is on another host, or does not admit this user.
-async fn connect_on_host(HostSocket { name, host, port }: &HostSocket) -> std::io::Result<UnixStream> {
-    let mut socket = UnixStream::connect_addr(&host_socket_address(name)?.into()).await?;
-    // Everybody learns the name, and on all other hosts it is free.
-    if root_or_own_user(&socket).is_none() && !listens_at(&socket, &addresses_of(host, *port).await.unwrap_or_default())
-    {
-        return Err(std::io::Error::other("the listener is not the server"));
-    }
-    socket.read_u8().await?;
-    Ok(socket)
 }
 
 /// Appends the next bytes of a response. Returns `false` at its end.

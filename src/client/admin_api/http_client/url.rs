@@ -5,6 +5,8 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 use zkd_core::config::HostPort;
 
+use super::ExpectedServer;
+
 /// The default of `admin.serverPort`.
 pub const ADMIN_PORT: u16 = 8080;
 /// The default of `admin.commandURL`.
@@ -23,6 +25,8 @@ pub struct AdminUrl {
     pub commands: String,
     /// Its socket for root and the server's own user, if that is known.
     pub host_socket: Option<Box<HostSocket>>,
+    /// Who must answer there, if the user has not named this address.
+    pub expected: Option<Box<ExpectedServer>>,
 }
 
 /// The Unix socket of an admin server.
@@ -40,7 +44,7 @@ impl AdminUrl {
     /// The URL of a server whose commands are at the default path.
     #[must_use]
     pub fn new(host: &str, port: u16, secure: bool) -> Self {
-        Self { host: host.to_owned(), port, secure, commands: COMMANDS.to_owned(), host_socket: None }
+        Self { host: host.to_owned(), port, secure, commands: COMMANDS.to_owned(), host_socket: None, expected: None }
     }
 
     /// Parses `http[s]://HOST[:PORT][/PATH]`. The address of a page of the console is accepted as well.

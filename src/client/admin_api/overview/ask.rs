@@ -175,10 +175,19 @@ async fn ask_older_admin(connector: &Connector, url: AdminUrl) -> Result<Reached
         && let Ok(Some(info)) = ask_client_port(&endpoint, connector.admin_timeout() / 2).await
         // Where ports are forwarded, another server may be at that port.
         && info.role == from_stats.role
+        && let Ok(later) = connector.get(&url, "server_stats").await
+        && has_answered_between(&stats, &info, &later)
     {
         return Ok(Reached { info, client: Some(endpoint), admin: Some(url) });
     }
     Ok(Reached { info: from_stats, client: None, admin: Some(url) })
+}
+
+/// Whether the response of a client port fits between two of an admin port, and that server has counted the request.
+fn has_answered_between(before: &Value, info: &MemberInfo, after: &Value) -> bool {
+    let received = |stats: &Value| stats["server_stats"]["packets_received"].as_u64();
+    let zxids = parse_server_stats(before).zxid()..=parse_server_stats(after).zxid();
+    zxids.contains(&info.zxid()) && received(before) < received(after)
 }
 
 impl From<AdminError> for NoResponse {

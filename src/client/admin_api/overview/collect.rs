@@ -13,9 +13,10 @@ use zkd_io::sockets::resolve::locate;
 
 use super::ask::{NoResponse, Reached, ask};
 use super::distrust::note_distrust;
+use super::kinship::{are_two_processes, is_of_ensemble};
 use super::verdict::judge_named;
 use super::{Absence, Endpoint, KnownMember, Member, MemberInfo, MemberPorts, Overview, Route, Targets};
-use crate::admin_api::http_client::{AdminUrl, Connector, HostSocket};
+use crate::admin_api::http_client::{AdminUrl, Connector, ExpectedServer, HostSocket};
 
 /// How much later the next port of a server is tried.
 const NEXT_ROUTE_DELAY: Duration = Duration::from_millis(150);
@@ -32,6 +33,8 @@ struct Asked {
     named: bool,
     /// Whether its port was guessed.
     is_guess: bool,
+    /// Whether it has answered at a member's address, and belongs to another ensemble.
+    is_foreign: bool,
     /// For a server whose id is unknown: whether the member that it stands for votes.
     votes: Option<bool>,
     /// Its response, or the reason why there is none.
@@ -43,7 +46,17 @@ struct Asked {
 
 impl Asked {
     fn new(routes: Vec<Route>, id: Option<i64>, answer: Result<Reached, NoResponse>) -> Self {
-        Self { routes, id, named: false, is_guess: false, votes: None, answer, stranger: None, ended: Instant::now() }
+        Self {
+            routes,
+            id,
+            named: false,
+            is_guess: false,
+            is_foreign: false,
+            votes: None,
+            answer,
+            stranger: None,
+            ended: Instant::now(),
+        }
     }
 
     fn info(&self) -> Option<&MemberInfo> {
@@ -95,7 +108,10 @@ async fn complete(connector: &Connector, mut asked: Vec<Asked>, configured: &[Kn
                 && (is_accepted || stated_routes(member).iter().all(|route| one.routes.contains(route)))
         };
         let missing = known.iter().filter(|member| !asked.iter().any(|one| is_asked(one, member)));
-        let found = join_all(missing.map(|member| find(connector, member, &from))).await;
+        let mut found = join_all(missing.map(|member| find(connector, member, &from))).await;
+        for one in &mut found {
+            one.is_foreign = one.info().is_some_and(|info| is_foreign(info, &asked));
+        }
         asked.extend(found);
     }
     reject_wrong_ids(&mut asked, &known);
@@ -118,6 +134,14 @@ async fn complete(connector: &Connector, mut asked: Vec<Asked>, configured: &[Kn
     }
     note_distrust(&mut members);
     Overview { verdict: judge_named(&members, &known), members, known }
+}
+
+/// Whether a server that was found belongs to none of the ensembles of those that were asked before. If none of them has
+/// listed members, its address is from the user's own file. Apache's servers tell too little, and take no actions.
+fn is_foreign(found: &MemberInfo, asked: &[Asked]) -> bool {
+    let trusted = asked.iter().filter(|one| !one.is_foreign).filter_map(Asked::info);
+    let listing: Vec<_> = trusted.filter(|info| !info.members.is_empty()).collect();
+    found.ports.is_some() && !listing.is_empty() && !listing.iter().any(|known| is_of_ensemble(known, found))
 }
 
 /// A member that answers at its admin port may still lock out its clients, because the two ports have different trust stores.
@@ -166,14 +190,10 @@ fn wrong_id(one: &Asked, all: &[Asked], known: &[KnownMember]) -> Option<i64> {
     (is_absent && is_misplaced).then_some(member.id)
 }
 
-/// Whether two responses are known to come from different processes. Each process draws the name of its socket at random.
-fn are_two_processes(one: &MemberInfo, other: &MemberInfo) -> bool {
-    one.host_socket != other.host_socket || one.ports != other.ports
-}
-
 /// The server whose list of members is the most recent.
 fn best_source(asked: &[Asked]) -> Option<&Asked> {
-    let knows = asked.iter().filter_map(|one| Some((one, &one.answer.as_ref().ok()?.info)));
+    let knows =
+        asked.iter().filter(|one| !one.is_foreign).filter_map(|one| Some((one, &one.answer.as_ref().ok()?.info)));
     let knows = knows.filter(|(_, info)| !info.members.is_empty());
     knows.max_by_key(|(_, info)| (info.serves, info.role == Mode::Leader, info.zxid())).map(|(one, _)| one)
 }
@@ -395,7 +415,7 @@ fn replace_failed_guesses(asked: &mut Vec<Asked>, known: &[KnownMember]) {
 }
 
 async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> Member {
-    let Asked { routes: mut all, id, named, votes, answer, .. } = asked;
+    let Asked { routes: mut all, id, named, is_foreign, votes, answer, .. } = asked;
     let known = known.iter().find(|member| Some(member.id) == id);
     let asked_at = all.first().map(Route::to_string).unwrap_or_default();
     let host = all.first().map_or("localhost", |route| route.place().0).to_owned();
@@ -408,12 +428,7 @@ async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> M
         Err(why) => (Some(why.to_string()), Absence::NotAsked),
     };
     let (info, client, admin) = answer.map_or((None, None, None), |one| (Some(one.info), one.client, one.admin));
-    let told_by = match (&client, &admin) {
-        (Some(endpoint), _) => Some((endpoint.host.clone(), endpoint.port)),
-        (None, url) => url.as_ref().map(|url| (url.host.clone(), url.port)),
-    };
-    let socket_name = info.as_ref().and_then(|info| info.host_socket.clone());
-    let host_socket = socket_name.zip(told_by).map(|(name, (host, port))| Box::new(HostSocket { name, host, port }));
+    let told_by = client.as_ref().map(Route::from).or_else(|| admin.clone().map(Route::Admin));
     if let Some(ports) = info.as_ref().and_then(|info| info.ports.as_ref()) {
         all = routes(ports, &host);
     }
@@ -432,12 +447,15 @@ async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> M
     };
     let client = client.or_else(|| all.iter().find_map(usable));
     let stated = all.iter().find(|route| matches!(route, Route::Client { .. })).map(Route::to_string);
-    let announced = all.iter().find_map(admin_url);
-    // A caller who names a proxy means it.
-    let admin = admin.or_else(|| announced.clone()).map(|url| {
-        let is_direct = announced.is_some_and(|announced| announced.port == url.port);
-        AdminUrl { host_socket: if is_direct { host_socket } else { None }, ..url }
-    });
+    let is_given = named && admin.is_some();
+    let mut admin = if is_foreign { None } else { admin.or_else(|| all.iter().find_map(admin_url)) };
+    if let (Some(url), Some(info), Some(route)) = (&mut admin, &info, told_by) {
+        url.host_socket = HostSocket::of(info, url, route.place()).map(Box::new);
+        if !is_given && info.ports.is_some() {
+            let (process, ensemble_id) = (info.host_socket.clone(), info.ensemble_id.clone());
+            url.expected = Some(Box::new(ExpectedServer { process, ensemble_id, route }));
+        }
+    }
     Member {
         id,
         address: client.as_ref().map(Endpoint::to_string).or(stated).unwrap_or(asked_at),
@@ -451,6 +469,7 @@ async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> M
         error,
         absence,
         named,
+        is_foreign,
         client,
         rejects_caller: None,
         admin,

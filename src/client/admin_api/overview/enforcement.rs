@@ -36,6 +36,21 @@ pub(super) fn silent_gaps(members: &[Member]) -> Vec<Finding> {
     infos().filter(|(_, info)| info.protections.is_none()).filter_map(finding).collect()
 }
 
+/// A finding for each member at which the sessions of the others would expire, because it does not use the generated secret.
+pub(super) fn session_gaps(members: &[Member]) -> Vec<Finding> {
+    let serving =
+        || members.iter().filter_map(|member| Some((member, member.info.as_ref().filter(|info| info.serves)?)));
+    // A member that answered before the database was founded has not seen the secret yet.
+    let Some(since) = serving().filter(|(_, info)| info.uses_generated_secret).map(|(_, info)| info.zxid()).min()
+    else {
+        return Vec::new();
+    };
+    let text = "does not use the session secret that zkd has generated for this database, so sessions expire when they move to it or \
+                from it. If it runs Apache ZooKeeper or zkd 0.6.0, set sessionSecret=none on the other members";
+    let lacking = serving().filter(|(_, info)| !info.uses_generated_secret && info.zxid() >= since);
+    lacking.map(|(member, _)| Finding::of_member(member, Subject::Other, Severity::Warning, text)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

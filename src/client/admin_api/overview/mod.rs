@@ -9,6 +9,7 @@ mod earlier_warnings;
 mod endpoint;
 mod enforcement;
 mod findings;
+mod kinship;
 mod other_entries;
 mod targets;
 mod verdict;
@@ -21,6 +22,7 @@ pub use collect::{collect, collect_around};
 pub use differences::{differing_settings, server_names};
 pub use endpoint::Endpoint;
 pub use findings::{Finding, Severity, Subject};
+pub use kinship::are_two_processes;
 use serde::{Deserialize, Serialize};
 pub use targets::{InvalidTarget, NamedServer, Route, Targets};
 pub use verdict::{Assessment, Level, Verdict};
@@ -150,6 +152,9 @@ pub struct Member {
     /// Whether the user has named it. In a server's overview: whether it is that server.
     #[serde(skip)]
     pub named: bool,
+    /// Whether a server of another ensemble has answered at its address. It is sent no login and no action.
+    #[serde(skip)]
+    pub is_foreign: bool,
     /// Its client port, if that is known and can be used from here.
     #[serde(skip)]
     pub client: Option<Endpoint>,
@@ -221,11 +226,15 @@ pub struct MemberInfo {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "typescript", ts(skip))]
     pub protections: Option<BTreeSet<String>>,
+    /// Whether the passwords of its sessions come from the database's generated secret.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "typescript", ts(skip))]
+    pub uses_generated_secret: bool,
     /// Those of its `warnings` that concern the shared settings.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "typescript", ts(skip))]
     pub unenforced: Vec<String>,
-    /// The name of the socket at which root and the server's own user reach its admin server.
+    /// The name of the socket at which root and the server's own user reach its admin server. Each process draws a new one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "typescript", ts(skip))]
     pub host_socket: Option<String>,
@@ -386,6 +395,10 @@ pub struct KnownMember {
     /// The ports that it has announced to the other members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ports: Option<MemberPorts>,
+    /// The `host_socket` that it has announced, which identifies its process.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "typescript", ts(skip))]
+    pub host_socket: Option<String>,
 }
 
 /// Where a server listens. A wildcard address stands for all addresses of its host.

@@ -43,6 +43,12 @@ impl Route {
     }
 }
 
+impl From<&Endpoint> for Route {
+    fn from(Endpoint { host, port, tls }: &Endpoint) -> Self {
+        Self::Client { host: host.clone(), port: *port, secure: tls.is_some() }
+    }
+}
+
 impl fmt::Display for Route {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (host, port) = self.place();
@@ -117,11 +123,8 @@ impl Targets {
             |host, port: Option<u16>, secure| port.map(|port| Route::Client { host: here(host), port, secure });
         let admin = &config.admin;
         let admin = admin.enabled.then(|| AdminUrl {
-            host: here(&admin.host),
-            port: admin.port,
-            secure: admin.has_tls(),
             commands: admin.command_url.clone(),
-            host_socket: None,
+            ..AdminUrl::new(&here(&admin.host), admin.port, admin.has_tls())
         });
         let routes = [
             client(&config.client_host, config.client_port, false),

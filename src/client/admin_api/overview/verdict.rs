@@ -9,7 +9,7 @@ use zkd_core::wire::ids::Sid;
 use zkd_io::security::tls::QuorumCredentials;
 
 use super::distrust::unchecked_trust;
-use super::enforcement::silent_gaps;
+use super::enforcement::{session_gaps, silent_gaps};
 use super::findings::{Finding, Severity, Subject};
 use super::other_entries::followers_without_spare;
 use super::{Absence, KnownMember, LastBackup, Member, MemberInfo, differing_settings};
@@ -93,6 +93,12 @@ fn assess(members: &[Member], is_complete: bool) -> Assessment {
     let leader = leader(members).and_then(|member| member.info.as_ref());
     let mut problems: Vec<_> =
         members.iter().flat_map(|member| problems(member, leader)).chain(silent_gaps(members)).collect();
+    problems.extend(session_gaps(members));
+    // A server without a quorum is reported as that.
+    for member in members.iter().filter(|member| member.is_foreign && member.serves()) {
+        let text = "was not reached: a server of another ensemble answers at its address";
+        problems.push(Finding::of_member(member, Subject::Other, Severity::Warning, text));
+    }
     let without_spare = leader.map(|leader| followers_without_spare(members, leader)).unwrap_or_default();
     problems.extend(without_spare.iter().cloned());
     if let Some((one, other)) = rival_leaders(members) {

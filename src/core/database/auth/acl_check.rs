@@ -37,16 +37,6 @@ impl AuthConfig {
         }
     }
 
-    /// Whether the configuration has a superuser or an operator.
-    #[must_use]
-    pub const fn names_operators(&self) -> bool {
-        self.super_digest.is_some()
-            || self.x509_super.is_some()
-            || self.confinement.config.super_pattern.is_some()
-            || !self.sasl.super_users.is_empty()
-            || !self.operators.is_empty()
-    }
-
     /// Whether this is the superuser, or is in `admin.operators`.
     #[must_use]
     pub fn is_operator(&self, identity: &Identity) -> bool {

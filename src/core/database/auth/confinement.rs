@@ -5,7 +5,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use tracing::warn;
 
-use super::{AuthConfig, DIGEST, Identity, X509, digest};
+use super::{AuthConfig, DIGEST, Identity, digest};
 use crate::config::{AppMode, AppRule, ApplicationConfig};
 use crate::database::tree::QUOTA_LIMITS;
 use crate::metrics::OverloadMetrics;
@@ -281,6 +281,12 @@ impl AuthConfig {
             && !self.has_operator(identities)
     }
 
+    /// Whether these are the identities of an application that was not removed.
+    #[must_use]
+    pub fn is_application(&self, identities: &[Identity]) -> bool {
+        self.confinement.rules_of(identities).next().is_some() && !self.is_locked_out(identities)
+    }
+
     /// Whether a digest login has the name of an application, and another password. Such a client must not use up the
     /// application's rate limit.
     #[must_use]
@@ -306,22 +312,6 @@ impl AuthConfig {
     pub fn is_revoked(&self, id: &str, not_before: i64) -> bool {
         let mut revocations = self.confinement.config.revoked.values();
         revocations.any(|revoked| revoked.id == id && not_before <= revoked.until)
-    }
-
-    /// Tells which open connections must be closed when these settings replace `old`. A connection does not keep its certificate, so
-    /// the next handshake decides whether that is a revoked one.
-    pub fn evicts(&self, old: &Self) -> impl Fn(&[Identity]) -> bool {
-        let mut revoked_ids = Vec::new();
-        for (name, revocation) in &self.confinement.config.revoked {
-            let is_new = old.confinement.config.revoked.get(name) != Some(revocation);
-            if is_new {
-                revoked_ids.push(Identity::new(X509, &revocation.id));
-            }
-        }
-        move |identities| {
-            let is_newly_revoked = identities.iter().any(|identity| revoked_ids.contains(identity));
-            self.is_locked_out(identities) || is_newly_revoked
-        }
     }
 
     /// Whether one of these identities is exempt from the rules.

@@ -13,6 +13,7 @@ mod acl_fix_up;
 mod confinement;
 mod digest;
 mod ensemble;
+mod eviction;
 mod identity;
 mod key;
 mod operator_action;
@@ -34,6 +35,7 @@ pub(crate) use operator_action::touches_settings;
 pub use protection_history::{ProtectionHistory, ProtectionVersion};
 pub use restored_protections::{FoundSettings, Kinship, ProtectionChoice};
 pub use saved_settings::{KeptProtections, SavedSettings};
+pub use session_secret::SessionPasswords;
 pub use settings_in_force::SettingsInForce;
 
 use self::sasl::{ClientLoginConfig, LoginContext, LoginExchange, SaslError};

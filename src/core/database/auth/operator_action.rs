@@ -2,7 +2,7 @@
 //! shared settings.
 
 use super::{AuthConfig, DIGEST, Identity, PathAccess, SUPER};
-use crate::database::tree::{SettingsZnode, Tree};
+use crate::database::tree::{SecretZnode, SettingsZnode, Tree};
 use crate::wire::path::covers;
 
 /// Whether these are the identities of an operator's action. A digest id without a hash marks them. Identities reach the leader
@@ -13,20 +13,27 @@ pub fn is_operator_action(identities: &[Identity]) -> bool {
 }
 
 impl AuthConfig {
+    /// The identities of a superuser who needs no login, whichever schemes are enforced.
+    #[must_use]
+    pub fn owner_identities(&self) -> Vec<Identity> {
+        let required = self.enforced_schemes.iter().map(|scheme| Identity::new(scheme, ""));
+        std::iter::once(Identity::new(SUPER, "")).chain(required).collect()
+    }
+
     /// The identities of an action that `user` has asked for.
     #[must_use]
     pub fn action_identities(&self, user: &str) -> Vec<Identity> {
         // The name in a digest id ends at the first colon. No password gives an id without a hash.
         let name = Identity::new(DIGEST, &format!("{}:", user.replace(':', "_")));
-        let required = self.enforced_schemes.iter().map(|scheme| Identity::new(scheme, ""));
-        [Identity::new(SUPER, ""), name].into_iter().chain(required).collect()
+        let mut identities = self.owner_identities();
+        identities.insert(1, name);
+        identities
     }
 
     /// These settings without any operator: those of the configuration may have been replaced long ago.
     #[must_use]
     pub fn without_operators(mut self) -> Self {
-        // Without any superuser, every caller on the server's host would be an operator. No login has the empty id.
-        self.super_digest = Some("".into());
+        self.super_digest = None;
         self.x509_super = None;
         self.operators = Vec::new();
         self.sasl.super_users = Vec::new();
@@ -35,10 +42,17 @@ impl AuthConfig {
     }
 }
 
-/// Whether a write would change the shared settings, or make an application's znode look like damaged ones.
+/// Whether a write would change the generated secret or the shared settings, or make an application's znode look like damaged
+/// settings.
 #[inline]
 pub(crate) fn touches_settings(tree: &Tree, is_sharing: bool, path: &str, access: PathAccess) -> bool {
-    if !access.is_write() || !covers(SettingsZnode::PARENT, path) {
+    if !access.is_write() {
+        return false;
+    }
+    if covers(SecretZnode::PARENT, path) {
+        return SecretZnode::secret_in(tree).is_some();
+    }
+    if !covers(SettingsZnode::PARENT, path) {
         return false;
     }
     // An application's znode at this path would look like damaged settings once its ACL has been changed.

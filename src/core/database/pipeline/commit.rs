@@ -505,14 +505,7 @@ fn answer_client(
             connection.statistics().count_latencies(AdvancedSummary::updatelatency, latency, 1);
             let has_writes_in_flight = false;
             let heartbeat = Arc::clone(heartbeat);
-            wake.extend(connection.open(
-                database.auth(),
-                *session,
-                *timeout,
-                heartbeat,
-                *read_only,
-                has_writes_in_flight,
-            ));
+            wake.extend(connection.open(database, *session, *timeout, heartbeat, *read_only, has_writes_in_flight));
         }
         Origin::Reconnected(connection) => {
             let mut state = connection.lock();

@@ -5,7 +5,9 @@ use std::ops::Bound;
 
 use super::quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits, QuotaUsage, Quotas};
 use super::znode_table::ROOT;
-use super::{AclId, EphemeralRank, RECORD_BYTES, StoredStat, Tree, ZNODE_BYTES, ZnodeId, ZnodeOwner, java_order};
+use super::{
+    AclId, EphemeralRank, RECORD_BYTES, SecretZnode, StoredStat, Tree, ZNODE_BYTES, ZnodeId, ZnodeOwner, java_order,
+};
 use crate::time::{Millis, WallTime};
 use crate::wire::ids::SessionId;
 use crate::wire::jute::JuteWrite;
@@ -29,7 +31,9 @@ impl<'a> ZnodeRef<'a> {
     /// Its Stat as clients see it.
     #[must_use]
     pub fn stat(self) -> Stat {
-        self.tree.stat(self.id)
+        let stat = self.tree.stat(self.id);
+        // No txn has created the built-in znodes.
+        if stat.czxid == 0 { self.without_secret(stat) } else { stat }
     }
 
     /// Its counters and times as they are stored.
@@ -98,20 +102,27 @@ impl<'a> ZnodeRef<'a> {
 
     /// Appends the names of its children as a response has them, in Apache's order. Returns how many bytes the names have.
     pub fn put_children(self, out: &mut Vec<u8>) -> usize {
-        let Some(unlisted) = self.unlisted_child() else { return self.tree.put_children(self.id, out) };
+        let unlisted = self.unlisted_children();
+        if unlisted.is_empty() {
+            return self.tree.put_children(self.id, out);
+        }
         let mut names = Vec::new();
         java_order::each_child(&self.tree.nodes, self.id, |name| {
-            names.extend((name != unlisted.as_bytes()).then_some(name))
+            names.extend(unlisted.iter().all(|other| other.as_bytes() != name).then_some(name))
         });
         out.length(names.len());
         names.iter().for_each(|name| out.buffer(Some(name)));
         names.iter().map(|name| name.len()).sum()
     }
 
-    /// The number of znodes below it, at any depth.
+    /// The number of znodes below it, at any depth, without those of the generated secret.
     #[must_use]
     pub fn num_descendants(self) -> usize {
-        if self.id == ROOT { self.tree.len() - 1 } else { self.tree.nodes.subtree(self.id).count() - 1 }
+        if self.id == ROOT {
+            return self.tree.reported_len() - 1;
+        }
+        let uncounted = if self.is_system_znode() { SecretZnode::count_in(self.tree) } else { 0 };
+        self.tree.nodes.subtree(self.id).count() - 1 - uncounted
     }
 
     /// The last part of its path.
@@ -179,9 +190,10 @@ impl Tree {
     /// Whether no client has ever changed anything in this tree.
     #[must_use]
     pub fn is_untouched(&self) -> bool {
+        let founded = SecretZnode::zxid_in(self).unwrap_or(0);
         let is_new = |znode: ZnodeRef<'_>| {
             let StoredStat { mzxid, version, aversion, pzxid, .. } = znode.stored_stat();
-            (mzxid, version, aversion, pzxid) == (0, 0, 0, 0)
+            (mzxid, version, aversion) == (0, 0, 0) && [0, founded].contains(&pzxid)
         };
         ["/", "/zookeeper", QUOTA_ROOT].iter().all(|path| self.find(path).is_some_and(is_new))
     }

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use super::{Tree, ZnodeRef};
+use super::{SecretZnode, Tree, ZnodeRef};
 use crate::wire::ids::Zxid;
 use crate::wire::proto::{Acl, Perms};
 
@@ -31,7 +31,7 @@ pub struct SettingsZnode<'a> {
     pub is_sealed: bool,
 }
 
-fn is_sealed(znode: ZnodeRef<'_>) -> bool {
+pub(super) fn is_sealed(znode: ZnodeRef<'_>) -> bool {
     znode.acl().iter().map(|(_, entry)| entry).eq([SettingsZnode::ACL])
 }
 
@@ -73,16 +73,29 @@ impl<'a> SettingsZnode<'a> {
 }
 
 impl<'a> ZnodeRef<'a> {
-    /// The name of the child that clients do not find in a list.
+    /// Whether this is `/zookeeper`.
     #[inline]
-    pub(super) fn unlisted_child(self) -> Option<&'static str> {
-        let is_parent = self.tree.nodes.get(self.id()).name_bytes() == b"zookeeper" && self.path() == "/zookeeper";
-        (is_parent && SettingsZnode::find(self.tree).is_some()).then_some("settings")
+    pub(super) fn is_system_znode(self) -> bool {
+        self.tree.nodes.get(self.id()).name_bytes() == b"zookeeper" && self.path() == "/zookeeper"
+    }
+
+    /// The names of the children that clients do not find in a list.
+    #[inline]
+    pub(super) fn unlisted_children(self) -> &'static [&'static str] {
+        if !self.is_system_znode() {
+            return &[];
+        }
+        match (SettingsZnode::find(self.tree), SecretZnode::secret_in(self.tree)) {
+            (Some(_), Some(_)) => &["settings", "sessionSecret"],
+            (Some(_), None) => &["settings"],
+            (None, Some(_)) => &["sessionSecret"],
+            (None, None) => &[],
+        }
     }
 
     /// The children that clients find in a list, with their names, in any order.
     pub fn listed_znodes(self) -> impl Iterator<Item = (&'a str, Self)> {
-        let unlisted = self.unlisted_child();
-        self.child_znodes().filter(move |(name, _)| Some(*name) != unlisted)
+        let unlisted = self.unlisted_children();
+        self.child_znodes().filter(move |(name, _)| !unlisted.contains(name))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::config::{Config, DataLimit};
+use crate::config::{Config, DataLimit, Secret};
 use crate::database::auth::AuthConfig;
 use crate::database::pipeline::{DatabaseLimits, PrepareConfig};
 use crate::database::session::SessionTimeoutBounds;
@@ -28,6 +28,8 @@ pub struct PeerConfig {
     pub limits: PeerLimits,
     /// The seed of its random numbers.
     pub seed: u64,
+    /// The session secret for a database that this server founds. It must not follow from `seed`, which clients can guess.
+    pub generated_secret: Option<Secret>,
     /// The settings of a member of an ensemble; `None` for a standalone server.
     pub ensemble: Option<EnsembleConfig>,
 }

@@ -193,9 +193,12 @@ impl Clients {
         let timeout = peer.config.session_timeouts().negotiate(request.timeout_ms);
         let read_only = ServiceMode::ReadWrite.flag_for(request);
         if request.session == SessionId::NONE {
+            let has_zkd_leader = !matches!(self.upstream, Upstream::WithoutLeases { .. });
             match &mut self.local {
-                Some(local) => local.create(peer, now, connection, request),
-                None => self.create_session(peer, now, connection, timeout, read_only),
+                Some(local) if !(has_zkd_leader && peer.may_await_secret()) => {
+                    local.create(peer, now, connection, request)
+                }
+                Some(_) | None => self.create_session(peer, now, connection, timeout, read_only),
             }
             return false;
         }

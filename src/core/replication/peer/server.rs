@@ -388,7 +388,7 @@ impl QuorumPeer {
     fn connect(&mut self, now: Now, connection: &Arc<ClientConnection>, request: &SessionRequest) -> Outcome {
         let state = &mut self.state;
         // Apache closes the session's connection first (CL-10), which would let any client disconnect any other.
-        let has_secret = state.database.read().auth().has_session_secret();
+        let has_secret = state.database.read().session_passwords().has_secret();
         if has_secret && request.session != SessionId::NONE && !state.has_password(request) {
             self.state.outbox.refuse_client(connection, ServiceMode::ReadWrite.flag_for(request));
             return Ok(());

@@ -10,6 +10,7 @@ use super::Output;
 use super::leave::{Leave, Outcome};
 use super::local_sessions::LocalSessions;
 use super::state::{HeldSession, PeerState, ServiceMode, is_claim};
+use crate::config::SessionSecret;
 use crate::database::pipeline::{
     ClientConnection, Database, InFlightItem, Origin, Prepared, Reaper, Requester, SessionRequest, SyncRequest,
     TxnPreparer, WriteRequest, makes_ephemeral,
@@ -45,6 +46,8 @@ pub(super) struct WriteCoordinator {
     full_disk_bytes: usize,
     /// When there last was space again after a full disk.
     space_returned_at: Option<Instant>,
+    /// Whether the database is still to be founded.
+    pub(super) is_database_new: bool,
 }
 
 /// What a client asks for: the type of its request, and the encoded rest.
@@ -83,6 +86,24 @@ impl WriteCoordinator {
             expiring: BTreeMap::new(),
             full_disk_bytes: 0,
             space_returned_at: None,
+            is_database_new: peer.database.read().is_new(),
+        }
+    }
+
+    /// Gives a new database its session secret, unless the operator has chosen one. This waits for the first session, so that a
+    /// server that nobody has used keeps an empty database.
+    pub(super) fn found_database(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
+        if !std::mem::take(&mut self.is_database_new) {
+            return Ok(());
+        }
+        let listed = &peer.config.settings.applications.session_secrets;
+        let is_wanted = listed.is_empty() || listed.contains(&SessionSecret::Default);
+        match &peer.config.generated_secret {
+            Some(secret) if is_wanted => {
+                let prepared = self.prepare.store_secret(now, peer.database.read().tree(), secret);
+                propose(peer, prepared, Origin::NoClientRecorded)
+            }
+            _ => Ok(()),
         }
     }
 
@@ -151,7 +172,9 @@ impl WriteCoordinator {
         let timeout = peer.config.session_timeouts().negotiate(request.timeout_ms);
         let read_only = ServiceMode::ReadWrite.flag_for(request);
         if request.session == SessionId::NONE {
-            if let Some(local) = &mut self.local {
+            if let Some(local) = &mut self.local
+                && !peer.may_await_secret()
+            {
                 local.create(peer, now, connection, request);
                 return Ok(());
             }
@@ -207,6 +230,7 @@ impl WriteCoordinator {
         timeout: SessionTimeout,
         read_only: Option<bool>,
     ) -> Outcome {
+        self.found_database(peer, now)?;
         let session = peer.new_session(|id| self.sessions.get(id).is_some());
         let tracked = self.sessions.track(now, session, timeout);
         tracked.owner = Some(SessionOwner::Connection(connection.id));
@@ -417,6 +441,9 @@ impl WriteCoordinator {
         followers: &BTreeSet<Sid>,
     ) -> Outcome {
         let LearnerRequest { session, cxid, op, .. } = *request;
+        if op == OpCode::CREATE_SESSION {
+            self.found_database(peer, now)?;
+        }
         let database = Arc::clone(&peer.database);
         let database = database.read();
         let tree = database.tree();

@@ -18,6 +18,8 @@ pub struct MemberCard {
     pub secure_client_address: Option<String>,
     /// The URL of its admin server.
     pub admin_url: Option<String>,
+    /// A random name of its process, by which commands tell it from a member of a copy of the ensemble.
+    pub process: Option<String>,
     /// `leaderPriority`: a member with a higher one is preferred as the leader.
     pub leader_priority: u32,
     /// Whether an operator is moving the leadership and the clients away from it.
@@ -48,6 +50,9 @@ impl MemberCard {
         }
         out.int(self.leader_priority.cast_signed());
         out.boolean(self.draining);
+        if let Some(process) = &self.process {
+            out.buffer(Some(process.as_bytes()));
+        }
         out
     }
 
@@ -58,9 +63,10 @@ impl MemberCard {
         let (rest, secure_client_address) = address(rest)?;
         let (rest, admin_url) = address(rest)?;
         let (rest, priority) = int(rest).ok()?;
-        let (_, draining) = boolean(rest).ok()?;
+        let (rest, draining) = boolean(rest).ok()?;
+        let process = address(rest).and_then(|(_, process)| process);
         let leader_priority = priority.cast_unsigned();
-        let card = Self { client_address, secure_client_address, admin_url, leader_priority, draining };
+        let card = Self { client_address, secure_client_address, admin_url, process, leader_priority, draining };
         Some((sid?, card))
     }
 }

@@ -20,11 +20,13 @@ pub enum PeerFeatures {
     V0_4,
     /// 0.6.0. Only a learner shows it.
     V0_6,
+    /// 0.7.0. Only a learner shows it.
+    V0_7,
 }
 
 impl PeerFeatures {
     /// The features of this server.
-    pub const OWN: Self = Self::V0_6;
+    pub const OWN: Self = Self::V0_7;
 
     /// Whether it runs zkd: it truncates its log correctly, flushes before it acknowledges NEWLEADER, follows HANDOVER, and
     /// does not pause to collect garbage.
@@ -85,6 +87,12 @@ impl PeerFeatures {
     #[must_use]
     pub fn takes_urgent_packets(self) -> bool {
         self >= Self::V0_6
+    }
+
+    /// Whether it derives session passwords from the database's generated secret.
+    #[must_use]
+    pub fn knows_generated_secret(self) -> bool {
+        self >= Self::V0_7
     }
 
     /// Whether it reads a txn above its own `jute.maxbuffer`.

@@ -21,6 +21,7 @@ pub(crate) struct Client {
     connection: u32,
     open: bool,
     pub(crate) session: SessionId,
+    password: [u8; 16],
     timeout_ms: i32,
     silent: bool,
     /// Whether the next response to a ping is printed.
@@ -184,6 +185,7 @@ impl World {
             connection: 0,
             open: false,
             session: SessionId::NONE,
+            password: [0; 16],
             timeout_ms,
             silent: false,
             awaits_ping: false,
@@ -201,7 +203,7 @@ impl World {
         client.pending.clear();
         client.input.clear();
         client.pending.push_back((0, "connect".to_owned()));
-        let secret = password(client.session);
+        let secret = client.password;
         let (connection, session, last_zxid_seen) = (client.connection, client.session, client.seen);
         let frame = framed(|frame| {
             ConnectRequest {
@@ -360,11 +362,13 @@ impl World {
         }
         let again = client.session != SessionId::NONE;
         client.session = response.session;
+        client.password = response.password;
         client.timeout_ms = response.timeout_ms;
         let (server, connection) = (client.server, client.connection);
         let how = if response.read_only == Some(true) { ", read-only" } else { "" };
         let session = if again { "its session" } else { "a new session" };
-        self.print(format!("{name}: {session} at {server}{how}"));
+        let secret = if response.password == password(response.session) { "" } else { ", with a secret password" };
+        self.print(format!("{name}: {session} at {server}{how}{secret}"));
         let pause = u64::try_from(response.timeout_ms).expect("a timeout") / 3;
         self.after(pause, Event::ClientPing(name, connection));
     }

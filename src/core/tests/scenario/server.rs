@@ -43,6 +43,8 @@ pub(crate) struct Settings {
     pub(crate) limits: PeerLimits,
     pub(crate) leader_serves: bool,
     pub(crate) local_sessions: bool,
+    /// Off in most scenarios, whose zxids would all be higher by one.
+    pub(crate) generates_secret: bool,
     pub(crate) read_only_mode: bool,
     pub(crate) keeps_connections: bool,
     pub(crate) commits_early: bool,
@@ -88,6 +90,7 @@ impl Default for Settings {
             limits: PeerLimits::NONE,
             leader_serves: true,
             local_sessions: false,
+            generates_secret: false,
             read_only_mode: false,
             keeps_connections: true,
             commits_early: false,
@@ -213,6 +216,7 @@ impl World {
             ..QuorumConfig::default()
         };
         PeerConfig {
+            generated_secret: settings.generates_secret.then(|| zkd_core::config::Secret(format!("{node:032}"))),
             sid: Sid(node),
             settings: Arc::new(Config {
                 tick_ms: TICK_MS,

@@ -9,6 +9,7 @@
 //! group 1 2 3 · weight 3 0             servers of one group · the weight of a server's vote
 //! set window 3 | snapshots 8 | leaderServes no | localSessions | masters | readonlymode | autocreate no | alone | together | pings | reconfig [no] | standalone no
 //! set epochTxns 5 | keepClientConnections false | forceSnapshotSync | syncs 1 | memoryForOneTree | bootstrapOnce | syncEnabled false | earlyCommit true | retryMs 0 | peerTimeoutMs 5000
+//! set generatedSecret                  a new database gets a session secret, as on a real server
 //! set latencyMs 650                    delays all messages between servers; a learner needs twice that to connect
 //! set syncLimit 15                     in ticks; initLimit is twice that
 //! set connectLimit 1 · set finalizeMs 600        connectToLearnerMasterLimit, in ticks · the wait for a better vote
@@ -427,6 +428,7 @@ impl World {
             ["snapshots", _] => settings.snapshot_txns = number()?,
             ["syncs", _] => settings.syncs_max = usize::try_from(number()?).map_err(|error| error.to_string())?,
             ["leaderServes", "no"] => settings.leader_serves = false,
+            ["generatedSecret"] => settings.generates_secret = true,
             ["localSessions"] => settings.local_sessions = true,
             ["retryMs", _] => settings.connect_retry_ms = number()?,
             ["connectLimit", _] => {

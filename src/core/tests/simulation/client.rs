@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, BytesMut};
-use zkd_core::database::session::password;
 use zkd_core::wire::ids::{Epoch, SessionId, Zxid};
 use zkd_core::wire::proto::{ConnectRequest, ConnectResponse, ErrorCode, OpCode, OpKind, ReplyHeader, RequestHeader};
 
@@ -61,6 +60,7 @@ pub(crate) struct Client {
     plan: ClientPlan,
     state: State,
     session: SessionId,
+    password: [u8; 16],
     timeout: Us,
     /// The longest timeout that it has asked for.
     longest_timeout: Us,
@@ -101,6 +101,7 @@ impl Client {
             plan,
             state: State::Idle,
             session: SessionId::NONE,
+            password: [0; 16],
             timeout: 0,
             longest_timeout: 0,
             input: BytesMut::new(),
@@ -370,7 +371,7 @@ impl World {
         if client.plan.restarts_xids {
             client.xid = 0;
         }
-        let secret = password(client.session);
+        let secret = client.password;
         let mut frame = vec![0; 4];
         ConnectRequest {
             protocol_version: 0,
@@ -455,6 +456,7 @@ impl World {
             response.session
         );
         client.session = response.session;
+        client.password = response.password;
         client.timeout = ms(u64::try_from(response.timeout_ms).expect("a timeout"));
         client.state = State::Open(conn);
         let again = !client.watches.is_empty();

@@ -55,6 +55,7 @@ pub(crate) struct Model {
     ended: BTreeSet<SessionId>,
     /// Sessions begin without a txn.
     has_local_sessions: bool,
+    has_secret: bool,
     pub(crate) last: Zxid,
 }
 
@@ -134,6 +135,12 @@ impl Model {
                 return;
             }
             Txn::Multi(parts) if parts.iter().any(|(_, part)| matches!(part, Txn::Error(_))) => return,
+            // Only a leader's own multi stores the generated secret, which no client sees.
+            Txn::Multi(_) if session == SessionId::NONE => {
+                assert!(self.sessions.is_empty(), "[sessions] {zxid} invalidates the passwords of live sessions");
+                assert!(!std::mem::replace(&mut self.has_secret, true), "[sessions] {zxid} stores a second secret");
+                return;
+            }
             Txn::Create(_) | Txn::Delete(_) | Txn::SetData(_) | Txn::SetAcl(_) | Txn::Check(..) | Txn::Multi(_) => {}
         }
         if session != SessionId::NONE {

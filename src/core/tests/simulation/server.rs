@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use zkd_core::config::Secret;
 use zkd_core::database::auth::AuthConfig;
 use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::database::storage::repair::RepairHistory;
@@ -152,6 +153,8 @@ impl Server {
 
 fn rules(plan: &Plan, server: &Server, auth: &Arc<AuthConfig>, seed: u64) -> PeerConfig {
     PeerConfig {
+        // With a secret, sessions could not move to a member that runs Apache or an older release.
+        generated_secret: (!plan.has_members_without_leases()).then(|| Secret(format!("{seed:032x}"))),
         sid: sid(server.node),
         settings: Arc::clone(&server.settings.config),
         auth: Arc::clone(auth),

@@ -107,6 +107,7 @@ impl Server {
         let (storage, recovered_state) =
             Storage::open(&Rc::default(), &options, Arc::clone(&auth)).expect("an empty disk");
         let mut rules = PeerConfig {
+            generated_secret: None,
             sid: Sid(1),
             settings: Arc::new(Config { tick_ms: 2000, ..Config::default() }),
             auth,

@@ -136,7 +136,7 @@ impl ConnectionIo {
             {
                 return drop(self.connection.lock().abort());
             }
-            Some((word, rest)) => self.context.words.answer(*word, rest, self.connection.port_kind),
+            Some((word, rest)) => self.context.words.answer(*word, rest, &self.connection),
         };
         let handshake = match response {
             WordResponse::NotAWord => KeeperHandshake::of(&input),

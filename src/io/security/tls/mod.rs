@@ -299,12 +299,15 @@ impl Tls {
         stream.client_id(self.settings.client_identity)
     }
 
-    /// Whether these are the keys for other servers, and a server could connect with the other side's certificate. The handshake
-    /// may have been made with other settings.
-    pub fn trusts_as_server(&self, stream: &Stream) -> bool {
-        let Some(verifier) = self.current.read().verifier.clone() else { return false };
-        self.purpose == Purpose::Servers
-            && verifier.path(stream.certificates(), UnixTime::now(), ShownBy::Client).is_ok()
+    /// `Some` if these are the keys for other servers, and a server could connect with the other side's certificate. It tells when
+    /// that ends. The handshake may have been made with other settings.
+    pub async fn trusts_as_server(&self, stream: &Stream) -> Option<RevocationWatch> {
+        if self.purpose != Purpose::Servers {
+            return None;
+        }
+        let verifier = self.current.read().verifier.clone();
+        let path = check_path(verifier.as_deref(), self.revocation.as_deref(), stream, ShownBy::Client).await.ok()?;
+        Some(self.revocation.as_ref().map(|checks| checks.watch(path)).unwrap_or_default())
     }
 
     /// Checks that the certificates of an incoming connection are trusted, and that their CAs have not revoked them.

@@ -275,7 +275,7 @@ pub(in super::super) async fn remove(
     let after = ListedApp { mode: AppMode::Removed.name().to_owned(), ..before.clone() };
     let (key, user, value) = (rule_key(&name), rule.user(), AppRule { mode: AppMode::Removed, ..rule }.to_string());
     let done = format!(
-        "{} {user}. Its znodes stay, and stay reserved; `zkd config unset {key}` ends both the reservation and the lock-out.",
+        "{} {user}, which closes its sessions. Its znodes stay, and stay reserved; `zkd config unset {key}` ends both the reservation and the lock-out.",
         if dry_run { "Would lock out" } else { "Locked out" }
     );
     // Also a rule that `app add` would refuse today can be locked out.

@@ -10,10 +10,10 @@ use zkd_client::admin_api::{
     UnsetSetting,
 };
 use zkd_core::config::{
-    AppMode, AppRule, CheckedValue, Config, Key, ProtectionKind, RevokedIdentity, SettingOrigin, SharedSettings,
-    ValueContext, has_secret, without_secrets,
+    AppMode, AppRule, CheckedValue, Config, Key, ProtectionKind, RevokedIdentity, SessionSecret, SettingOrigin,
+    SharedSettings, ValueContext, has_secret, without_secrets,
 };
-use zkd_core::database::auth::SettingsInForce;
+use zkd_core::database::auth::{SessionPasswords, SettingsInForce};
 use zkd_core::database::pipeline::audit_action;
 use zkd_core::database::tree::SettingsZnode;
 use zkd_core::events::Event;
@@ -184,7 +184,23 @@ fn refused_by_rule(call: &ActionCall, value: &str) -> Option<RevokedIdentity> {
 
 pub(in super::super) async fn unset(call: &ActionCall, request: UnsetSetting) -> ApiResult<SettingsChanged> {
     let key = SharedSettings::key(&request.key);
-    keep_session_secrets(call, key, layers(call).await?.0.value(key).as_ref().map(|(value, _)| &**value))?;
+    let (own, shared) = layers(call).await?;
+    let own_value = own.value(key).map(|(value, _)| value);
+    if !request.force && shared.values.get(key).is_some() {
+        keep_session_secrets(call, key, own_value.as_deref())?;
+        // The other members' files are unknown here, and any of them may have a password that was replaced for a reason.
+        let revives_operator = match ProtectionKind::of(key) {
+            Some(ProtectionKind::Password) => true,
+            Some(ProtectionKind::Operators) => own_value.is_some(),
+            _ => false,
+        };
+        if revives_operator {
+            return Err(ApiError::refused(format!(
+                "nothing was changed, because the value of {key} in each member's zoo.cfg would give operator rights again. \
+                 Check or remove those lines, run `zkd reload`, and then add --force"
+            )));
+        }
+    }
     match key.strip_prefix("appRule.") {
         Some(name) => applications::forget(call, name, request.dry_run).await,
         None => change(call, key, None, request.dry_run).await,
@@ -193,15 +209,16 @@ pub(in super::super) async fn unset(call: &ActionCall, request: UnsetSetting) ->
 
 /// The harm of a dropped secret would show only when clients reconnect.
 fn keep_session_secrets(call: &ActionCall, key: &str, new: Option<&str>) -> ApiResult<()> {
-    let is_kept = |old: &str| new.unwrap_or("none").split(',').any(|secret| secret.trim() == old.trim());
-    if key != "sessionSecret"
-        || call.view.settings.get().value(key).as_ref().map_or("none", |(old, _)| old).split(',').all(is_kept)
-    {
+    if key != "sessionSecret" {
+        return Ok(());
+    }
+    let (listed, database) = (new.map(SessionSecret::list).unwrap_or_default(), call.view.database.read());
+    if SessionPasswords::new(&listed, database.tree()).includes(database.session_passwords()) {
         return Ok(());
     }
     Err(ApiError::refused(
         "nothing was changed, because sessions with a password from the old sessionSecret could not be resumed. Set NEW,OLD first \
-         (OLD is `none` if there was no secret). When every client has reconnected, set NEW with --force",
+         (OLD is `default` if the key was not set). When every client has reconnected, set NEW with --force",
     ))
 }
 

@@ -49,7 +49,7 @@ const PAGES = new Map([
 ]);
 
 const main = part("main");
-/** Rights change when a login expires, the server restarts, or the ACL of the root is edited. */
+/** Rights change when a login expires, the server restarts, or the configuration changes. */
 const rights = new Feed(session, 15_000);
 /** @type {{ name: string, rights: string, page: Page, leaving: AbortController } | undefined} */
 let open;
@@ -126,11 +126,21 @@ function drawLinks(current) {
 function logIn() {
   const name = element("input", { name: "name", required: true, autocomplete: "username", autofocus: true, spellcheck: "false" });
   const password = element("input", { name: "password", type: "password", required: true, autocomplete: "current-password" });
-  const hint = "Log in with a digest user name and password, as with `addauth` in `zkd cli`. ACLs determine what you can read and change.";
+  const hint = "Run `zkd console` on this server's host, as root or as the server's user, and open the link that it prints. " +
+    "Or log in with the password of the superuser, an operator or an application.";
   ask("Log in", [quiet(...prose(hint)), labelled("Name", name), labelled("Password", password)], "Log in", async (form) => {
     await change("login", form);
     await rights.refresh();
   });
+}
+
+/** Uses the token of a link from `zkd console`, and takes it out of the browser's history. */
+async function followLink() {
+  const token = place().parameters.get("token");
+  if (!token) return;
+  history.replaceState(null, "", "#/");
+  await change("login", { token }).catch((error) => tell("Log in", message(error)));
+  await rights.refresh();
 }
 
 async function logOut() {
@@ -140,6 +150,7 @@ async function logOut() {
 
 addEventListener("hashchange", () => {
   document.querySelector("dialog")?.close();
+  followLink();
   const { name, rest } = place();
   if (open?.name === name && open.page.move) {
     open.page.move(rest);
@@ -156,4 +167,5 @@ document.addEventListener("visibilitychange", draw);
 part("skip").onclick = () => main.focus();
 setInterval(poll, 250);
 setInterval(draw, 1000);
+followLink();
 poll();

@@ -24,7 +24,7 @@ use super::audit::{Audit, AuditResult};
 use super::content::Content;
 use super::port::reply;
 use super::rights::Visitor;
-use super::routes::{AdminRoute, RouteHandler};
+use super::routes::{AdminRoute, Methods, RouteHandler};
 
 /// The maximum size of a request's body, bytes.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -101,7 +101,11 @@ pub(super) fn prepare(
         if is_real {
             route.log(&view, &visitor, &parameters, AuditResult::Invoked);
         }
-        let result = work.await;
+        // A change goes on, because it may be the one that ends the caller's rights.
+        let result = tokio::select! {
+            result = work => result,
+            refusal = visitor.loses(&view, route.rights), if route.methods != Methods::Post => Err(refusal),
+        };
         route.log(&view, &visitor, &parameters, AuditResult::Ended { is_success: result.is_ok() });
         if is_real {
             report_change(route, &visitor, read::<String>(&parameters, "id").ok().as_deref(), &result);

@@ -5,7 +5,6 @@
 //! byte, and then speaks HTTP.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::net;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,21 +13,16 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::UnixListener;
 use tokio::time::sleep;
 use zkd_client::admin_api::http_client::host_socket_address;
-use zkd_io::platform::fill_random;
 use zkd_io::security::tls::Stream;
 use zkd_io::sockets::local_peer::root_or_own_user;
 
 use super::connection_slots::ConnectionSlots;
 use super::port::{Caller, EXHAUSTED_WAIT, HttpHandler, serve_requests};
 
-/// Opens a socket, and returns it with its name.
-pub(super) fn open() -> io::Result<(net::UnixListener, String)> {
-    let mut random = [0; 16];
-    fill_random(&mut random)?;
-    let name = hex::encode(random);
-    let listener = net::UnixListener::bind_addr(&host_socket_address(&name)?)?;
+pub(super) fn open(name: &str) -> io::Result<net::UnixListener> {
+    let listener = net::UnixListener::bind_addr(&host_socket_address(name)?)?;
     listener.set_nonblocking(true)?;
-    Ok((listener, name))
+    Ok(listener)
 }
 
 /// These callers have their own slots, so that others cannot keep them out.
@@ -42,8 +36,7 @@ pub(super) async fn accept(listener: UnixListener, idle: Duration, handler: Arc<
         let Some(uid) = root_or_own_user(&socket) else {
             continue;
         };
-        let (slot, handler, ip) = (slots.take().await, Arc::clone(&handler), Ipv4Addr::LOCALHOST.into());
-        let caller = Caller { host_user: Some(uid), ..Caller::new(SocketAddr::new(ip, 0), ip) };
+        let (slot, handler, caller) = (slots.take().await, Arc::clone(&handler), Caller::on_host(uid));
         tokio::spawn(async move {
             if socket.write_u8(b'\n').await.is_ok() {
                 tokio::select! {

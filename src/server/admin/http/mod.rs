@@ -22,11 +22,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use backups::{BackupCommandError, BackupService, StoredSnapshot, StoredTxns, TakenSnapshot};
+pub use console::ConsoleLogins;
 pub use content::FilePart;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 pub use server::AdminServer;
-pub(super) use strangers::{Approach, hears_strangers, is_open_to_network, rights_of_stranger};
+pub(super) use strangers::{hears_strangers, is_open_to_network, rights_of_stranger};
 use zkd_io::security::tls::TlsMode;
 
 use self::content::Content;

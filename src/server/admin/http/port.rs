@@ -4,7 +4,7 @@
 //! only for commands that have one, and a connection is closed after the idle timeout. All commands run on this one thread, one
 //! after the other.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -22,10 +22,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::runtime::Runtime;
 use tokio::time::{Sleep, sleep, timeout};
-use zkd_core::config::AdminConfig;
+use zkd_core::database::auth::AuthConfig;
 use zkd_io::memory::free_pages;
 use zkd_io::net::{DescriptorReserve, PortKind};
-use zkd_io::security::tls::{Stream, TlsMode, certificate_fault};
+use zkd_io::security::tls::{RevocationWatch, Stream, TlsMode, certificate_fault};
 use zkd_io::sockets::listen::listen_on;
 
 use super::connection_slots::{BusySlot, ConnectionSlot, ConnectionSlots};
@@ -51,12 +51,10 @@ pub(super) struct Caller {
     pub(super) from: SocketAddr,
     /// The address of this machine that it has connected to.
     pub(super) to: IpAddr,
-    /// Whether its certificate is that of a member.
-    pub(super) is_member: bool,
-    /// Whether the caller is on this machine.
-    pub(super) is_local: bool,
-    /// Whether a proxy has passed the request on, for a client whose address this server does not take from it.
-    pub(super) hides_client: bool,
+    /// `Some` if its certificate is that of a member. It tells when the members' CA revokes that.
+    pub(super) as_member: Option<RevocationWatch>,
+    /// Tells when the clients' CA revokes its certificate.
+    pub(super) revocation: RevocationWatch,
     /// The x509 id of the caller's certificate, if it is trusted.
     pub(super) certificate_id: Option<String>,
     /// When that certificate became valid, seconds since 1970.
@@ -70,40 +68,38 @@ pub(super) struct Caller {
 impl Caller {
     /// A caller that has proven nothing.
     pub(super) fn new(from: SocketAddr, to: IpAddr) -> Self {
-        let (is_local, ip) = (from.ip().is_loopback() || from.ip() == to, Some(from.ip()));
         Self {
             from,
             to,
-            is_member: false,
-            is_local,
-            hides_client: false,
+            as_member: None,
+            revocation: RevocationWatch::default(),
             certificate_id: None,
             not_before: 0,
-            ip,
+            ip: Some(from.ip()),
             host_user: None,
         }
     }
 
-    /// The caller of a request with these headers.
-    pub(super) fn with_headers(self, headers: &HeaderMap, config: &AdminConfig) -> Self {
-        if config.uses_forwarded_for { self.behind_proxy(headers) } else { self.noting_proxy(headers) }
-    }
-
-    /// Notes whether the request has a header that only proxies add. Anybody can forge one, so that can only take rights away.
-    pub(super) fn noting_proxy(self, headers: &HeaderMap) -> Self {
-        let hides_client = ["x-forwarded-for", "forwarded", "x-real-ip"].iter().any(|name| headers.contains_key(*name));
-        Self { hides_client, ..self }
+    /// Root or the server's own user.
+    pub(super) fn on_host(uid: u32) -> Self {
+        let ip = Ipv4Addr::LOCALHOST.into();
+        Self { host_user: Some(uid), ..Self::new(SocketAddr::new(ip, 0), ip) }
     }
 
     /// Takes the caller's address from the header `X-Forwarded-For`, if a reverse proxy has set it. Only the last address in the
     /// last such header is from the proxy itself. The caller may have forged all others.
     pub(super) fn behind_proxy(self, headers: &HeaderMap) -> Self {
-        let Some(header) = headers.get_all("x-forwarded-for").iter().next_back() else {
-            return self.noting_proxy(headers);
-        };
+        let Some(header) = headers.get_all("x-forwarded-for").iter().next_back() else { return self };
         let last = header.to_str().ok().and_then(|header| header.rsplit(',').next());
         let ip = last.and_then(|address| address.trim().parse::<IpAddr>().ok()).map(|ip| ip.to_canonical());
-        Self { is_local: self.is_local && ip.is_some_and(|ip| ip.is_loopback()), ip, ..self }
+        Self { ip, ..self }
+    }
+
+    /// Whether its certificate is no longer accepted.
+    pub(super) fn is_revoked(&self, auth: &AuthConfig) -> bool {
+        self.revocation.is_revoked()
+            || self.as_member.as_ref().is_some_and(RevocationWatch::is_revoked)
+            || self.certificate_id.as_ref().is_some_and(|id| auth.refuses_certificate(id, self.not_before))
     }
 }
 
@@ -144,14 +140,14 @@ impl HttpPort {
         Ok(Self { runtime, listener, tls_mode, idle, host_socket: None })
     }
 
-    /// Also opens a [`host_socket`], and returns its name.
+    /// Also opens a [`host_socket`] with this name.
     ///
     /// # Errors
     /// The system has no such sockets, or does not allow them.
-    pub(super) fn open_host_socket(&mut self) -> io::Result<String> {
-        let (_entered, (listener, name)) = (self.runtime.enter(), host_socket::open()?);
-        self.host_socket = Some(UnixListener::from_std(listener)?);
-        Ok(name)
+    pub(super) fn open_host_socket(&mut self, name: &str) -> io::Result<()> {
+        let _entered = self.runtime.enter();
+        self.host_socket = Some(UnixListener::from_std(host_socket::open(name)?)?);
+        Ok(())
     }
 
     /// The address of the port.

@@ -16,9 +16,10 @@ use self::Methods::{Any, Get, Post};
 use super::super::actions::{self as act, ActionCall};
 use super::super::api_error::ApiResult;
 use super::super::json::{Fields, Json, field};
+use super::super::path_reader::PathReader;
 use super::super::sliced::{ReportForm, ReportWriter, SlicedReport};
 use super::super::view::ServerView;
-use super::super::{connections, environment, members, monitor, sessions, status, watches};
+use super::super::{connections, environment, members, monitor, sessions, status, top, watches};
 use super::audit::Audit::{self, Change, Each, Failures, Never, Summary};
 use super::content::Content;
 use super::rights::Rights::{self, Anyone, ConsoleUser, CurrentOperator, Database, Operator, ReadZnodes, WriteZnodes};
@@ -63,13 +64,15 @@ pub(super) struct HttpCall<'a> {
 pub(super) type HttpResult = ApiResult<Response<Content>>;
 
 /// Writes the fields of a report that grows with the number of clients, watches or znodes.
-type WriteFields = for<'a> fn(&'a ServerView, &'a mut ReportWriter) -> BoxFuture<'a, ()>;
+type WriteFields = for<'a> fn(&'a ServerView, &'a PathReader, &'a mut ReportWriter) -> BoxFuture<'a, ()>;
 /// Reads the request for an action, and returns its work.
 type PrepareAction = fn(ActionCall, &Parameters) -> Result<BoxFuture<'static, ApiResult>, String>;
 
 #[derive(Clone, Copy)]
 pub(super) enum RouteHandler {
     Report(fn(&ServerView) -> Fields),
+    /// A report that can name znodes.
+    WithNames(fn(&ServerView, &PathReader) -> Fields),
     Sliced(WriteFields),
     Action(PrepareAction),
     Http(for<'a> fn(HttpCall<'a>) -> BoxFuture<'a, HttpResult>),
@@ -94,12 +97,12 @@ impl AdminRoute {
     }
 
     /// The response of this command, with the fields that `write` writes.
-    pub(super) fn sliced_document(&self, view: &ServerView, write: WriteFields) -> SlicedReport {
+    pub(super) fn sliced_document(&self, view: &ServerView, reader: PathReader, write: WriteFields) -> SlicedReport {
         let last = vec![field("command", self.primary()), field("error", Json::Null)];
         SlicedReport::new(view.clone(), move |view, out| {
             Box::pin(async move {
                 out.open_document();
-                write(view, out).await;
+                write(view, &reader, out).await;
                 out.fields(last);
                 out.close();
             })
@@ -157,9 +160,9 @@ pub(super) static ROUTES: &[AdminRoute] = &[
         }
         Fields::new()
     }),
-    sliced(&["connections", "cons"], |view, out| Box::pin(connections::fields(view, true, out))),
+    sliced(&["connections", "cons"], |view, _, out| Box::pin(connections::fields(view, true, out))),
     report(&["dirs"], status::directories),
-    sliced(&["dump"], |view, out| Box::pin(sessions::fields(view, out))),
+    sliced(&["dump"], |view, reader, out| Box::pin(sessions::fields(view, reader, out))),
     report(&["environment", "env", "envi"], environment::fields).without_leader(),
     report(&["get_trace_mask", "gtmk"], |view| vec![field("tracemask", view.trace_mask.load(Relaxed))])
         .without_leader(),
@@ -170,7 +173,7 @@ pub(super) static ROUTES: &[AdminRoute] = &[
     report(&["is_read_only", "isro"], |view| vec![field("read_only", view.mode() == Mode::ReadOnly)]),
     report(&["last_snapshot", "lsnp"], status::last_snapshot),
     report(&["leader", "lead"], members::leader),
-    report(&["monitor", "mntr"], monitor::monitor),
+    command(&["monitor", "mntr"], Get, Anyone, Never, RouteHandler::WithNames(monitor::monitor)),
     report(&["observer_connection_stat_reset", "orst"], members::reset_observers),
     report(&["observers", "obsr"], members::observers),
     report(&["ruok"], |_| Fields::new()),
@@ -179,17 +182,21 @@ pub(super) static ROUTES: &[AdminRoute] = &[
         monitor::reset(view);
         Fields::new()
     }),
-    sliced(&["stats", "stat"], |view, out| Box::pin(status::stats(view, out))),
+    sliced(&["stats", "stat"], |view, _, out| Box::pin(status::stats(view, out))),
     report(&["system_properties", "sysp"], environment::system_properties).without_leader(),
     report(&["voting_view"], members::voting_view),
     report(&["watch_summary", "wchs"], watches::summary),
-    sliced(&["watches", "wchc"], |view, out| Box::pin(watches::by_session(view, ReportForm::Json, out))),
-    sliced(&["watches_by_path", "wchp"], |view, out| Box::pin(watches::by_path(view, ReportForm::Json, out))),
+    sliced(&["watches", "wchc"], |view, reader, out| {
+        Box::pin(watches::by_session(view, reader, ReportForm::Json, out))
+    }),
+    sliced(&["watches_by_path", "wchp"], |view, reader, out| {
+        Box::pin(watches::by_path(view, reader, ReportForm::Json, out))
+    }),
     report(&["zabstate"], members::zabstate).without_leader(),
     command(&["set_trace_mask", "stmk"], Get, Anyone, Never, http!(server::set_trace_mask)).without_leader(),
     command(&["info"], Any, Anyone, Never, http!(server::info)).without_leader(),
     command(&["history"], Any, Anyone, Never, http!(server::history)).without_leader(),
-    command(&["top"], Get, Anyone, Never, http!(server::top)),
+    command(&["top"], Get, Anyone, Never, RouteHandler::WithNames(top::top)),
     command(&["snapshot", "snap"], Get, Database, Each, http!(backup_routes::snapshot)).for_backups(),
     command(&["snapshot_file"], Get, Database, Each, http!(backup_routes::snapshot_file)).for_backups(),
     command(&["txn_log"], Get, Database, Summary, http!(backup_routes::txn_log)).for_backups(),
@@ -227,6 +234,7 @@ pub(super) static ROUTES: &[AdminRoute] = &[
     action!(ListApps, Any, Operator, Each, act::app_usage::list),
     action!(AddApp, Post, CurrentOperator, Change("add an application", false), act::applications::add),
     action!(RemoveApp, Post, CurrentOperator, Change("remove an application", false), act::applications::remove),
+    command(&[admin_api::GetConsoleLink::NAME], Post, Operator, Each, http!(console::link)).without_leader(),
     page(&["session"], Get, Anyone, http!(console::session)),
     page(&["login"], Post, Anyone, http!(console::log_in)),
     page(&["logout"], Post, ConsoleUser, http!(console::log_out)),
@@ -288,8 +296,9 @@ mod tests {
     fn fields_of(command: &AdminRoute, view: &ServerView) -> Option<Fields> {
         match command.handler {
             RouteHandler::Report(report) => Some(report(view)),
+            RouteHandler::WithNames(report) if command.primary() != "top" => Some(report(view, &PathReader::Operator)),
             RouteHandler::Sliced(write) => {
-                let bytes: Vec<_> = command.sliced_document(view, write).flatten().collect();
+                let bytes: Vec<_> = command.sliced_document(view, PathReader::Operator, write).flatten().collect();
                 let Json::Object(mut fields) = parsed(serde_json::from_slice(&bytes).unwrap()) else {
                     panic!("no object")
                 };

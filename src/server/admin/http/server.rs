@@ -17,26 +17,28 @@ use zkd_core::config::{AdminConfig, ConsoleAccess, HostPort};
 use zkd_core::metrics::Counter;
 use zkd_core::replication::peer::Mode;
 use zkd_core::time::Millis;
+use zkd_io::security::secret_bytes;
 use zkd_io::security::tls::{Stream, Tls, TlsMode};
 
 use super::super::api_error::ApiError;
 use super::super::four_letter_words::NOT_SERVING;
 use super::super::json::{Fields, Json, field, print};
 use super::super::view::ServerView;
-use super::super::{history, member_info, top};
+use super::super::{history, member_info};
 use super::audit::AuditResult;
 use super::backups::{BackupService, RateLimiter};
-use super::console::{self, Console};
+use super::console::{self, Console, ConsoleLogins};
 use super::content::Content;
 use super::port::{Caller, HttpHandler, HttpPort, not_allowed, not_found, parameter, reply};
-use super::rights::Visitor;
+use super::rights::{Proof, Visitor};
 use super::routes::{AdminRoute, HttpCall, HttpResult, Methods, ROUTES, RouteHandler};
 use super::{HttpError, actions, probes};
 
 /// The admin server with its open port.
 pub struct AdminServer {
     address: SocketAddr,
-    host_socket: Option<String>,
+    /// The name of its host socket. It also identifies this process, so there is one even if the socket cannot be opened.
+    host_socket: String,
     config: AdminConfig,
     snapshot_last_zxid: bool,
     counts_insecure: bool,
@@ -61,15 +63,17 @@ impl AdminServer {
         let address = HostPort::new(config.host.as_deref(), config.port).listen();
         let opened = HttpPort::open(&address, tls_mode, Duration::from_millis(config.idle_ms)).and_then(|mut port| {
             let address = port.address()?;
-            let host_socket = port.open_host_socket();
-            if let Some(error) = host_socket.as_ref().err().filter(|error| error.kind() != ErrorKind::Unsupported) {
+            let host_socket = hex::encode(secret_bytes::<16>()?);
+            if let Err(error) = port.open_host_socket(&host_socket)
+                && error.kind() != ErrorKind::Unsupported
+            {
                 tracing::warn!(
                     %error,
                     "cannot open the local socket for operators, so root must authenticate on this host too"
                 );
             }
             port.serve("admin-http", Arc::clone(&handler))?;
-            Ok((address, host_socket.ok()))
+            Ok((address, host_socket))
         });
         match opened {
             Ok((address, host_socket)) => {
@@ -87,11 +91,8 @@ impl AdminServer {
         let host = config.host.as_deref().unwrap_or("::");
         let secure = config.has_tls();
         let commands = config.command_url.clone();
-        let host_socket = self
-            .host_socket
-            .clone()
-            .map(|name| Box::new(HostSocket { name, host: host.to_owned(), port: address.port() }));
-        AdminUrl { host: host.to_owned(), port: address.port(), secure, commands, host_socket }
+        let host_socket = HostSocket { name: self.host_socket.clone(), host: host.to_owned(), port: address.port() };
+        AdminUrl { commands, host_socket: Some(Box::new(host_socket)), ..AdminUrl::new(host, address.port(), secure) }
     }
 
     /// Makes requests wait for [`AdminServer::serve`]. Whoever has seen the client port open must not be told here that the
@@ -101,7 +102,7 @@ impl AdminServer {
     }
 
     /// Starts serving commands. Until this is called, only probes are served.
-    pub fn serve(self, view: ServerView, backups: Arc<dyn BackupService>) {
+    pub fn serve(self, view: ServerView, backups: Arc<dyn BackupService>) -> Arc<ConsoleLogins> {
         let Self { address, config, snapshot_last_zxid, counts_insecure, clients, handler, .. } = self;
         let now = view.clock.now();
         let url = config.command_url.clone();
@@ -109,6 +110,7 @@ impl AdminServer {
         let snapshots = RateLimiter::new(Millis(config.interval_ms / 1000), now);
         let restores = RateLimiter::new(Millis(config.interval_ms), now);
         let console = Console::default();
+        let logins = Arc::clone(&console.logins);
         // Setting `admin` cannot fail: only this method sets it, and it consumes `self`.
         let _set = handler.admin.set(Admin {
             config,
@@ -125,6 +127,7 @@ impl AdminServer {
         // Test suites wait for this line of Apache's.
         let host = if address.ip().is_unspecified() { "0.0.0.0".to_owned() } else { address.ip().to_string() };
         tracing::info!("Started AdminServer on address {host}, port {} and command URL {url}", address.port());
+        logins
     }
 }
 
@@ -183,10 +186,7 @@ const METHODS: &str = "GET, HEAD, POST, TRACE, OPTIONS";
 
 impl HttpHandler for Admin {
     fn is_revoked(&self, caller: &Caller) -> bool {
-        caller
-            .certificate_id
-            .as_ref()
-            .is_some_and(|id| self.view.database.read().auth().refuses_certificate(id, caller.not_before))
+        caller.is_revoked(self.view.database.read().auth())
     }
 
     async fn on_connect(&self, stream: &Stream, caller: &mut Caller) {
@@ -195,12 +195,13 @@ impl HttpHandler for Admin {
         }
         if let Some(clients) = &self.clients {
             caller.certificate_id = clients.trusted_client_id(stream).await;
-            caller.is_member = self.view.peers.is_member(&self.view, stream);
+            caller.revocation = stream.revocation();
+            caller.as_member = self.view.peers.member_certificate(&self.view, stream).await;
         }
     }
 
     async fn answer(&self, request: Request<Incoming>, caller: Caller) -> Response<Content> {
-        let caller = caller.with_headers(request.headers(), &self.config);
+        let caller = if self.config.uses_forwarded_for { caller.behind_proxy(request.headers()) } else { caller };
         if self.is_revoked(&caller) {
             return error(StatusCode::FORBIDDEN, "", "The client certificate is revoked");
         }
@@ -245,8 +246,9 @@ impl Admin {
         let Some(route) = AdminRoute::find(name, false) else {
             return error(StatusCode::OK, name, &format!("Unknown command: {name}"));
         };
-        let login = request.headers().get(AUTHORIZATION).map(|header| String::from_utf8_lossy(header.as_bytes()));
-        let visitor = Visitor::new(&self.view, &self.config, caller, login.as_deref()).await;
+        let header =
+            request.headers().get(AUTHORIZATION).map(|header| String::from_utf8_lossy(header.as_bytes()).into());
+        let visitor = Visitor::new(&self.view, Proof { caller: caller.clone(), header }).await;
         self.run(route, &visitor, request).await.unwrap_or_else(|failure| error(failure.status, name, &failure.text))
     }
 
@@ -267,8 +269,11 @@ impl Admin {
         }
         match route.handler {
             RouteHandler::Report(report) => Ok(document(StatusCode::OK, route, report(view))),
+            RouteHandler::WithNames(report) => {
+                Ok(document(StatusCode::OK, route, report(view, &visitor.path_reader())))
+            }
             RouteHandler::Sliced(write) => {
-                let content = Content::report(route.sliced_document(view, write)).await;
+                let content = Content::report(route.sliced_document(view, visitor.path_reader(), write)).await;
                 Ok(reply(StatusCode::OK, Some("application/json"), "").map(|_| content))
             }
             RouteHandler::Action(_) => Ok(actions::answer(view, route, visitor, request).await),
@@ -284,11 +289,11 @@ impl Admin {
 }
 
 pub(super) async fn info(call: HttpCall<'_>) -> HttpResult {
-    Ok(reply(StatusCode::OK, Some("application/json"), member_info::info(&call.admin.view, call.visitor.path_reader())))
-}
-
-pub(super) async fn top(call: HttpCall<'_>) -> HttpResult {
-    Ok(document(StatusCode::OK, call.route, top::top(&call.admin.view, call.visitor.path_reader())))
+    Ok(reply(
+        StatusCode::OK,
+        Some("application/json"),
+        member_info::info(&call.admin.view, &call.visitor.path_reader()),
+    ))
 }
 
 pub(super) async fn history(call: HttpCall<'_>) -> HttpResult {

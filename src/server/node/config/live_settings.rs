@@ -7,6 +7,7 @@ use zkd_core::database::auth::sasl::{SaslLogins, SaslMechanism};
 use zkd_core::database::pipeline::ClientLimits;
 use zkd_core::metrics::SettingsTrust;
 use zkd_core::replication::peer::{Input, ReloadedSettings};
+use zkd_core::wire::ids::SessionId;
 use zkd_io::disk::Directory;
 use zkd_io::net::ClientContext;
 
@@ -94,6 +95,13 @@ impl LiveSettings {
         // Wait until the peer has the new settings: a query runs after the inputs that were sent before it.
         self.event_loop.inspect(|_| ());
         view.statistics.unread.limit(view.database.read().unread_bytes_max());
+        // The client of a removed application could resume its session without a login, and keep its locks.
+        for connection in view.connections.all() {
+            let state = connection.lock();
+            if auth.is_locked_out(state.identities()) && state.session() != SessionId::NONE {
+                self.event_loop.send(Input::CloseSession(state.session()));
+            }
+        }
         view.connections.abort_if(auth.evicts(&old_auth));
         if old.quorum.leader_priority != config.quorum.leader_priority {
             announce(view);

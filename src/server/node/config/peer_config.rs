@@ -1,11 +1,14 @@
 //! Builds the configuration of the peer, the server's sans-I/O state machine.
 
+use std::io;
 use std::sync::Arc;
 
+use zkd_core::config::Secret;
 use zkd_core::database::pipeline::SharedDatabase;
 use zkd_core::metrics::Metrics;
 use zkd_core::replication::peer::{PeerConfig, PeerLimits};
 use zkd_core::wire::ids::Sid;
+use zkd_io::security::secret_bytes;
 
 use super::settings::ServerSettings;
 
@@ -27,8 +30,8 @@ pub(crate) fn peer_config(
     database: &SharedDatabase,
     metrics: &Arc<Metrics>,
     seed: u64,
-) -> PeerConfig {
-    PeerConfig {
+) -> io::Result<PeerConfig> {
+    Ok(PeerConfig {
         sid: settings.ensemble.as_ref().map_or(STANDALONE_SID, |ensemble| ensemble.me),
         settings: Arc::clone(&settings.config),
         auth: Arc::clone(database.read().auth()),
@@ -36,6 +39,7 @@ pub(crate) fn peer_config(
         metrics: Arc::clone(metrics),
         limits: peer_limits(settings),
         seed,
+        generated_secret: Some(Secret(hex::encode(secret_bytes::<32>()?))),
         ensemble: settings.ensemble.as_ref().map(|ensemble| ensemble.config.clone()),
-    }
+    })
 }

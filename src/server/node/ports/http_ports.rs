@@ -10,7 +10,7 @@ use zkd_client::admin_api::http_client::AdminUrl;
 use zkd_core::config::{HostPort, PrometheusConfig};
 use zkd_io::security::tls::TlsMode;
 
-use crate::admin::{AdminServer, HttpError, MetricsServer, ServerView};
+use crate::admin::{AdminServer, ConsoleLogins, HttpError, MetricsServer, ServerView};
 use crate::node::backup::backups::ServerBackups;
 use crate::node::config::settings::ServerSettings;
 use crate::node::config::tls_keys::TlsKeys;
@@ -51,15 +51,12 @@ impl HttpPorts {
         }
     }
 
-    /// Starts to answer requests.
-    pub(crate) fn serve(self, view: ServerView, backups: ServerBackups) -> io::Result<()> {
+    /// Starts to answer requests. Returns the logins of the console, if there is an admin server.
+    pub(crate) fn serve(self, view: ServerView, backups: ServerBackups) -> io::Result<Option<Arc<ConsoleLogins>>> {
         for metrics in self.metrics {
             metrics.serve(view.clone())?;
         }
-        if let Some(admin) = self.admin {
-            admin.serve(view, Arc::new(backups));
-        }
-        Ok(())
+        Ok(self.admin.map(|admin| admin.serve(view, Arc::new(backups))))
     }
 }
 

@@ -245,7 +245,7 @@ fn load(
     let (database, history) = loader.finish(Arc::new(settings.auth.clone()));
     Event::DatabaseLoaded {
         zxid: recovered.last_zxid,
-        znodes: database.tree().len(),
+        znodes: database.tree().reported_len(),
         sessions: database.sessions().len(),
         txns: recovered.replayed,
         ms: took_ms,

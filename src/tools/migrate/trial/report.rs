@@ -86,7 +86,7 @@ impl TrialProgress {
             tree,
             is_id_taken,
             last_zxid: last.to_string(),
-            znodes: database.tree().len() + 1,
+            znodes: database.tree().reported_len() + 1,
             txns_applied: view.metrics.basic(BasicSummary::commit_commit_proc_req_queued).sum(),
             digests_compared: digests.matches + digests_wrong,
             digests_wrong,

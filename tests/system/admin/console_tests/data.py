@@ -22,7 +22,8 @@ def data_are_shown_as_text(consoles: Consoles, ensemble: Ensemble) -> None:
     console.page.get_by_role("link", name="Data").click()
     expect(console.main).to_contain_text("Log in to see the data")
     console.log_in(HOSTILE, "secret")
-    expect(console.page.locator("#account")).to_contain_text(HOSTILE_AS_SHOWN)
+    # The address is an operator's. The server has not verified the name, so it does not show it.
+    expect(console.page.locator("#account")).to_contain_text("127.0.0.1")
     console.page.get_by_role("treeitem", name=HOSTILE_AS_SHOWN).last.get_by_role("link").click()
     data = console.page.get_by_label("Data", exact=True)
     expect(data).to_have_text("</pre><script>alert(2)</script>\\u{1b}[2J")

@@ -1,9 +1,10 @@
 """Who may see and do what."""
 import json
+import subprocess
 
 from playwright.sync_api import expect
 
-from admin.console_tests.browser import ALICE, FROM_ELSEWHERE, SUPER, Consoles, request, session
+from admin.console_tests.browser import ALICE, FROM_ELSEWHERE, SUPER, Consoles, admin_port, request, session
 from support.ensemble import Ensemble, Member
 from support.waiting import wait_until
 
@@ -36,18 +37,35 @@ def others_change_nothing(consoles: Consoles, ensemble: Ensemble) -> None:
         assert json.loads(request(member, "/console/top?members=all")[1]) == {"members": []}
 
 
-def an_invented_login_from_elsewhere_cannot_act(consoles: Consoles, ensemble: Ensemble) -> None:
-    """All members are on one machine, so each would accept a request that the console passes on."""
-    console = consoles.open(ensemble[1], ALICE, "/sessions", extra_http_headers=FROM_ELSEWHERE)
-    expect(console.main).to_contain_text("This needs authentication as the superuser")
-    for route in "sessions", "trace", "drain":
-        for member in ensemble[1], ensemble[2]:
-            response, text = request(ensemble[1], "/console/act", act(route, member), console.headers() | FROM_ELSEWHERE)
-            assert response.status == 403, (route, response.status, text)
-    console.page.get_by_role("button", name="Log out").click()
+def an_invented_login_from_elsewhere_is_refused(consoles: Consoles, ensemble: Ensemble) -> None:
+    console = consoles.open(ensemble[1], None, "/sessions", extra_http_headers=FROM_ELSEWHERE)
+    console.button("Log in").click()
+    expect(console.dialog.locator("code")).to_have_text("zkd console")
+    console.dialog.get_by_label("Name").fill(ALICE[0])
+    console.dialog.get_by_label("Password").fill(ALICE[1])
+    console.submit("Log in")
+    expect(console.dialog).to_contain_text("the configuration does not name this user")
+    console.page.keyboard.press("Escape")
     console.log_in(*SUPER)
     expect(console.page.locator("#sessions")).to_contain_text("session")
     expect(console.page.locator("#sessions .notice")).to_have_count(0)
+
+
+def a_link_logs_in_once(consoles: Consoles, ensemble: Ensemble) -> None:
+    member = ensemble[1]
+    command = [member.server.binary, "console", "--server", "%s:%d" % (member.host, admin_port(member))]
+    link = subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
+    first, second = (consoles.open(member, extra_http_headers=FROM_ELSEWHERE) for _ in range(2))
+    first.page.goto(link)
+    expect(first.page.locator("#account")).to_contain_text("Log out")
+    assert "token" not in first.page.url
+    first.go("/sessions")
+    expect(first.page.locator("#sessions")).to_contain_text("session")
+    expect(first.page.locator("#sessions .notice")).to_have_count(0)
+    second.page.goto("about:blank")
+    second.page.goto(link)
+    expect(second.dialog).to_contain_text("was used before")
+    expect(second.page.locator("#account")).to_contain_text("Log in")
 
 
 def settings_limit_the_console(consoles: Consoles, ensemble: Ensemble) -> None:

@@ -124,7 +124,7 @@ impl ClientLoginConfig {
 }
 
 /// The user of this name matches every ACL entry of the scheme.
-const SUPER_ID: &str = "super";
+pub(super) const SUPER_ID: &str = "super";
 
 /// Whether an ACL may contain this id: any text without a realm, `name@realm`, or `name/host@realm`.
 pub(super) fn is_valid(id: &str) -> bool {

@@ -38,7 +38,7 @@ use super::early_refusal::RefusalReason;
 use super::read::{self, IfLong};
 use super::read_tally::ReadTally;
 use super::statistics::{ConnectionStatistics, RequestTimes, ServerStatistics};
-use crate::database::auth::{ApplicableRules, AuthConfig, Identities, Identity};
+use crate::database::auth::{ApplicableRules, Identities, Identity};
 use crate::database::session::Heartbeat;
 use crate::database::watch::WatcherId;
 use crate::metrics::{AdvancedSummary, CachedNamespace};
@@ -284,7 +284,7 @@ impl ClientConnection {
     /// them, until [`Origin::Reconnected`](super::Origin::Reconnected) is answered.
     pub fn open(
         &self,
-        auth: &AuthConfig,
+        database: &Database,
         session: SessionId,
         timeout: SessionTimeout,
         heartbeat: Arc<Heartbeat>,
@@ -303,7 +303,7 @@ impl ClientConnection {
         state.session = session;
         state.timeout = timeout;
         state.heartbeat = Some(heartbeat);
-        let password = auth.session_password(session);
+        let password = database.session_passwords().of(session);
         state.push_connect_response(&ConnectResponse { timeout_ms: timeout.0, session, password, read_only });
         state.statistics.last_op = Some(OpCode::CREATE_SESSION);
         state.statistics.last_cxid = -1;

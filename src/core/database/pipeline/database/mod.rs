@@ -16,11 +16,11 @@ use super::audit::ephemeral_deleted;
 use super::client_connection::{ClientConnection, ConnectionState};
 use super::trace::Tracer;
 use crate::config::Config;
-use crate::database::auth::{AuthConfig, Identity, PathAccess};
+use crate::database::auth::{AuthConfig, Identity, PathAccess, SessionPasswords};
 use crate::database::pipeline::digest_check::{DigestCheck, TreeVerdict};
 use crate::database::session::TxnTimeline;
 use crate::database::storage::snapshot::SnapshotDigest;
-use crate::database::tree::{ChangeListener, Tree, TreeChange, WalkProgress};
+use crate::database::tree::{ChangeListener, SecretZnode, Tree, TreeChange, WalkProgress};
 use crate::database::watch::{WatchKind, WatchTable, WatcherId};
 use crate::metrics::{CachedNamespace, Counter, Metrics, Namespaces, OverloadMetrics};
 use crate::time::{AtomicOptionInstant, Instant, SessionTimeout, WallTime};
@@ -251,6 +251,18 @@ impl Database {
     #[must_use]
     pub const fn auth(&self) -> &Arc<AuthConfig> {
         &self.auth
+    }
+
+    /// Whether the database is still to be founded: it has no session and no generated secret, and no client has changed it.
+    #[must_use]
+    pub fn is_new(&self) -> bool {
+        self.sessions().is_empty() && self.tree().is_untouched() && SecretZnode::secret_in(self.tree()).is_none()
+    }
+
+    /// The passwords of sessions.
+    #[must_use]
+    pub fn session_passwords(&self) -> SessionPasswords<'_> {
+        SessionPasswords::new(&self.auth.confinement.config.session_secrets, self.tree())
     }
 
     /// Replaces the passwords and rules. Connections keep the identities that they have proven.

@@ -23,10 +23,11 @@ use self::limits::WriteLimits;
 use super::bulk_work::BulkPace;
 use super::early_refusal::{CHECKS_LIMIT, are_too_many_checks};
 use super::outstanding_changes::{ChangeCounts, FutureAcl, FutureContents, FutureZnode, OutstandingChanges};
-use crate::config::Config;
+use crate::config::{Config, Secret};
 use crate::database::auth::{AuthConfig, Identity, PathAccess};
 use crate::database::tree::{
-    ContentCrc, QuotaUsage, StoredStat, TTL_MAX_MS, Tree, ZnodeOwner, ZnodeRef, is_quota_of_root,
+    ContentCrc, QuotaUsage, SecretZnode, SettingsZnode, StoredStat, TTL_MAX_MS, Tree, ZnodeOwner, ZnodeRef,
+    is_quota_of_root,
 };
 use crate::metrics::Metrics;
 use crate::time::{Now, SessionTimeout};
@@ -238,6 +239,26 @@ impl TxnPreparer {
             out.int(timeout.0);
             Ok(Box::default())
         })
+    }
+
+    /// Prepares the txn that stores the generated session secret.
+    pub fn store_secret(&mut self, now: Now, tree: &Tree, secret: &Secret) -> Prepared {
+        let identities = self.config.auth.action_identities("zkd");
+        let encoded = AclBytes::encode_list(&[SettingsZnode::ACL]);
+        let acl = AclBytes::from_valid_bytes(&encoded);
+        let create = |path: &'static str, data| {
+            MultiOp::Create(Create {
+                op: OpCode::CREATE,
+                path: Some(path.into()),
+                data: Some(data),
+                acl,
+                flags: 0,
+                ttl_ms: -1,
+            })
+        };
+        let ops = [create(SecretZnode::PARENT, &[][..]), create(SecretZnode::PATH, secret.0.as_bytes())];
+        let requester = Requester { identities: &identities, ..Requester::of(SessionId::NONE, 0) };
+        self.txn(now, tree, requester, OpCode::MULTI, |this, context, out| this.multi(context, &ops, out))
     }
 
     /// Prepares the end of a session. `cxid` is the number of the client's request, or 0 if the session has expired.

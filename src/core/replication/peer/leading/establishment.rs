@@ -307,10 +307,15 @@ impl Leader {
         // The establishment may have taken longer than a lease lasts.
         self.confirmation.request();
         self.report_status(peer);
+        self.keep_apaches_passwords_if_mixed();
         if let Some(coordinator) = self.coordinator_mut() {
             // This must be the first txn: an Apache learner may already have a snapshot with its zxid.
             coordinator.propose_nothing(peer, now)?;
             coordinator.close_orphans(peer, now)?;
+            // The leader is not asked for a local session, so the secret cannot wait for the first one.
+            if peer.quorum().local_sessions {
+                coordinator.found_database(peer, now)?;
+            }
         }
         self.update_unleased(peer, now);
         self.synchronise_waiting(peer);

@@ -192,6 +192,16 @@ impl Leader {
         self.takes_writes() && peer.quorum().leader_serves
     }
 
+    /// A new database gets no session secret if a learner would not know its passwords. One that joins later changes nothing.
+    fn keep_apaches_passwords_if_mixed(&mut self) {
+        let is_older = |learner: &LearnerHandler| learner.sid.is_some() && !learner.features.knows_generated_secret();
+        if self.learners.values().any(is_older)
+            && let Some(coordinator) = self.coordinator_mut()
+        {
+            coordinator.is_database_new = false;
+        }
+    }
+
     /// A client asks for a session.
     pub(super) fn connect(
         &mut self,
@@ -201,6 +211,7 @@ impl Leader {
         request: &SessionRequest,
     ) -> Outcome {
         let takes_clients = self.takes_clients(peer) && !self.is_handing_over();
+        self.keep_apaches_passwords_if_mixed();
         match self.coordinator_mut() {
             Some(coordinator) if takes_clients => coordinator.connect(peer, now, connection, request),
             Some(_) | None => {
@@ -397,6 +408,9 @@ impl Leader {
         let is_reconfig = request.op == OpCode::RECONFIG;
         let followers = if is_reconfig { self.followers(peer, now) } else { BTreeSet::new() };
         let owner = self.owner(link);
+        if request.op == OpCode::CREATE_SESSION {
+            self.keep_apaches_passwords_if_mixed();
+        }
         if let Some(coordinator) = self.coordinator_mut() {
             coordinator.learner_request(peer, now, owner, request, &followers)?;
         }

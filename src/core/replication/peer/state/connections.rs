@@ -98,9 +98,18 @@ impl PeerState {
         session
     }
 
+    /// Whether the txn that stores the generated secret may be on its way: it is among the first of a zkd leader's epoch. A local
+    /// session would get a password that is about to become invalid, so a new session is global until then.
+    pub(crate) fn may_await_secret(&self) -> bool {
+        let database = self.database.read();
+        let applied = database.last_zxid();
+        let has_txns_ahead = applied.counter() == 0 || applied < self.log.last;
+        has_txns_ahead && self.config.generated_secret.is_some() && database.is_new()
+    }
+
     /// Whether a client knows the password of the session that it asks for.
     pub(crate) fn has_password(&self, request: &SessionRequest) -> bool {
-        self.database.read().auth().is_session_password(request.session, &request.password)
+        self.database.read().session_passwords().accepts(request.session, &request.password)
     }
 
     /// The cxid for a claim: a write that always fails, and shows in the log that a client has reconnected (rule C2 of
@@ -173,7 +182,7 @@ impl PeerState {
         };
         self.clients.forwarded.arrived(session);
         let waker =
-            connection.open(self.database.read().auth(), session, timeout, heartbeat, read_only, has_writes_in_flight);
+            connection.open(&self.database.read(), session, timeout, heartbeat, read_only, has_writes_in_flight);
         self.outbox.wake.extend(waker);
         if !has_writes_in_flight {
             return;

@@ -19,7 +19,7 @@ use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
 use crate::replication::zab::{EnsembleRecord, EpochHistory, HistoryState, OwnHistory, StateSummary};
 use crate::time::Instant;
-use crate::wire::ids::{Epoch, Sid, Zxid};
+use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
 use crate::wire::txn::{LogEntry, Txn, TxnHeader};
 
 /// How many of the newest txns are looked for in a snapshot that is to replace this server's database.
@@ -310,8 +310,13 @@ impl PeerState {
     /// Whether no client has ever written to this server's database.
     pub(crate) fn is_untouched(&self) -> bool {
         let changes_no_znode = |(_, txn): (Zxid, &Bytes)| {
-            LogEntry::decode(txn)
-                .is_ok_and(|entry| matches!(entry.txn, Txn::CreateSession(_) | Txn::CloseSession(_) | Txn::Error(_)))
+            let Ok(entry) = LogEntry::decode(txn) else { return false };
+            match entry.txn {
+                Txn::CreateSession(_) | Txn::CloseSession(_) | Txn::Error(_) => true,
+                // Without a session, it stores the generated secret.
+                Txn::Multi(_) => entry.header.session == SessionId::NONE,
+                _ => false,
+            }
         };
         self.has_tree() && self.database.read().tree().is_untouched() && self.log.in_flight.txns().all(changes_no_znode)
     }

@@ -676,7 +676,8 @@ fn info(kind: i32, zxid: Zxid, data: &[u8]) -> Result<LearnerInfo, nom::Err<Jute
             0 => PeerFeatures::V0_1First,
             1 => PeerFeatures::V0_3,
             2 => PeerFeatures::V0_4,
-            _ => PeerFeatures::V0_6,
+            3 => PeerFeatures::V0_6,
+            _ => PeerFeatures::V0_7,
         }
     } else {
         PeerFeatures::Apache
@@ -692,7 +693,8 @@ fn put_info(info: &LearnerInfo, out: &mut impl BufMut) {
         let features = info.features;
         let added_versions = i32::from(features.has_early_heartbeats())
             + i32::from(features.tracks_unleased())
-            + i32::from(features.takes_urgent_packets());
+            + i32::from(features.takes_urgent_packets())
+            + i32::from(features.knows_generated_secret());
         data.int(PROTOCOL_VERSION + added_versions);
         data.long(info.config_version);
         if info.features.is_zkd() {

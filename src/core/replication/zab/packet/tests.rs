@@ -93,7 +93,7 @@ fn leader_info_has_additions_for_zkd_learners() {
 
 #[test]
 fn learner_info_tells_the_release() {
-    use PeerFeatures::{Apache, V0_1First, V0_3, V0_4, V0_6};
+    use PeerFeatures::{Apache, V0_1First, V0_3, V0_4, V0_6, V0_7};
     let decode = |version: &[u8], mark: &[u8]| {
         let mut bytes = Vec::new();
         put(&mut bytes, FOLLOWER_INFO, Zxid::ZERO, Some(&[&[0; 8], version, &[0; 8], mark].concat()));
@@ -105,10 +105,10 @@ fn learner_info_tells_the_release() {
     };
     assert_eq!(decode(&[0, 1, 0, 0], b""), (Apache, true));
     assert_eq!(
-        [0, 1, 2, 3].map(|last| decode(&[0, 1, 0, last], b"zkd1")),
-        [(V0_1First, true), (V0_3, true), (V0_4, true), (V0_6, true)]
+        [0, 1, 2, 3, 4].map(|last| decode(&[0, 1, 0, last], b"zkd1")),
+        [(V0_1First, true), (V0_3, true), (V0_4, true), (V0_6, true), (V0_7, true)]
     );
-    assert_eq!([decode(&[0, 1, 0, 9], b"").0, decode(&[0, 1, 0, 9], b"zkd1").0], [Apache, V0_6], "later releases");
+    assert_eq!([decode(&[0, 1, 0, 9], b"").0, decode(&[0, 1, 0, 9], b"zkd1").0], [Apache, V0_7], "later releases");
 }
 
 #[test]
@@ -159,6 +159,7 @@ fn the_largest_cards_pass_the_smallest_maxbuffer() {
         client_address: address(),
         secure_client_address: address(),
         admin_url: address(),
+        process: Some("a".repeat(32)),
         ..MemberCard::default()
     };
     let packet = Packet::Cards((0..=255).map(|sid| (Sid(sid), card.clone())).collect());

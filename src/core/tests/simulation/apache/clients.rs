@@ -146,7 +146,7 @@ impl ApacheState {
                 }
                 // The reads of a session wait for its writes, also for those of an earlier connection.
                 let has_writes = clients.forwarded.has_request_of(session);
-                connection.open(database.auth(), session, timeout, heartbeat, read_only, has_writes);
+                connection.open(&database, session, timeout, heartbeat, read_only, has_writes);
                 if has_writes {
                     clients.forwarded.push_answer(ErrorCode::OK, Origin::Reconnected(connection));
                 }

@@ -195,6 +195,7 @@ impl Site {
         }
         let election = ElectionConfig::default();
         let config = PeerConfig {
+            generated_secret: None,
             sid: if is_member { host.id } else { Sid(1) },
             settings: Arc::new(config),
             auth,

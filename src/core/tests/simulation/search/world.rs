@@ -489,6 +489,7 @@ fn rules(id: i64, voters: &[i64], auth: Arc<AuthConfig>, seed: u64) -> PeerConfi
     let servers = voters.iter().filter_map(|id| ServerSpec::parse(*id, "h:1:2"));
     let quorum = QuorumConfig { init_limit: 10, sync_limit: 5, ack_latency_every: 0, ..QuorumConfig::default() };
     PeerConfig {
+        generated_secret: None,
         sid: Sid(id),
         settings: Arc::new(Config { tick_ms: 2000, standalone: false, quorum, ..Config::default() }),
         auth,

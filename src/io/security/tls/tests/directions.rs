@@ -86,10 +86,12 @@ fn the_client_port_trusts_one_ca_and_the_admin_server_both_but_only_one_makes_a_
         assert!(connect_client(&client_port, &of_public_ca).await.is_none());
 
         let stream = connect_client(&admin, &of_private_ca).await.expect("accepted");
-        assert!(members.trusts_as_server(&stream) && !client_port.trusts_as_server(&stream));
+        assert!(
+            members.trusts_as_server(&stream).await.is_some() && client_port.trusts_as_server(&stream).await.is_none()
+        );
         assert!(client_port.trusted_client_id(&stream).await.is_some());
         let stream = connect_client(&admin, &of_public_ca).await.expect("accepted");
-        assert!(!members.trusts_as_server(&stream));
+        assert!(members.trusts_as_server(&stream).await.is_none());
         assert!(client_port.trusted_client_id(&stream).await.is_none());
     });
 }

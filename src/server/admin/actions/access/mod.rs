@@ -69,12 +69,6 @@ fn operators(config: &Config) -> Vec<AccessEntry> {
     for (scheme, id) in &config.admin.operators {
         all.push(operator(&identity_name(scheme, id), "admin.operators"));
     }
-    if all.is_empty() {
-        all.push(operator(
-            "all users of the member's host",
-            "no operator is configured; they need all permissions on /",
-        ));
-    }
     if config.admin.operators_by_root_acl {
         all.push(operator("everyone with all permissions on /", "admin.operatorsByRootAcl"));
     }

@@ -1,6 +1,6 @@
 //! What this member lets anybody do without a login. It cannot see firewalls, so it goes by its settings and its ACL of `/`.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use zkd_client::admin_api::access::{AccessQuestion, Opening};
 use zkd_core::config::{ClientAuth, Config, HostPort, is_loopback};
@@ -8,12 +8,13 @@ use zkd_core::database::auth::Identity;
 use zkd_core::database::tree::ZnodeRef;
 use zkd_core::wire::proto::Perms;
 
-use crate::admin::http::{Approach, hears_strangers, is_open_to_network, rights_of_stranger};
+use crate::admin::http::{hears_strangers, is_open_to_network, rights_of_stranger};
 use crate::admin::member_info::{client_ports, non_members};
 use crate::admin::view::ServerView;
 
 /// The address of an unknown caller. It is reserved for documentation, so only a rule for everybody names it.
 const STRANGER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
 pub(super) async fn of_member(view: &ServerView) -> Vec<Opening> {
     let config = view.settings.get();
@@ -24,19 +25,20 @@ pub(super) async fn of_member(view: &ServerView) -> Vec<Opening> {
         add(AccessQuestion::Connect, reason);
         add(AccessQuestion::Write, what_strangers_may_write(view).to_owned());
     }
-    let at_admin_port = at_admin_port(view, &config).await;
-    let may_add_password = for_clients.is_some() && may_strangers_enter_root_acl(view);
-    if may_add_password && hears_strangers(&config.admin) && config.admin.snapshot {
+    if for_clients.is_some() && may_enter_root_acl(view, &config) {
         let whom = if is_open_to_network(&config.admin) { "anybody" } else { "anybody on its host" };
         add(AccessQuestion::Download, format!("sends it to {whom} who first adds a password to the open ACL of /"));
     }
-    for Opening { question, reason } in at_admin_port {
+    for Opening { question, reason } in at_admin_port(view, &config).await {
         add(question, reason);
     }
     if accepts_any_server(view, &config) {
         let reason = "accepts any server at the quorum and election ports; only a firewall protects them";
         add(AccessQuestion::Write, reason.to_owned());
         add(AccessQuestion::Download, reason.to_owned());
+    }
+    if let Some(reason) = why_passwords_are_known(view) {
+        add(AccessQuestion::Resume, reason.to_owned());
     }
     if let Some(warning) = non_members(view) {
         add(AccessQuestion::Follow, warning.text(|_| false));
@@ -47,21 +49,29 @@ pub(super) async fn of_member(view: &ServerView) -> Vec<Opening> {
 /// For each question, the widest group of callers without credentials that the admin server admits.
 async fn at_admin_port(view: &ServerView, config: &Config) -> Vec<Opening> {
     let admin = &config.admin;
-    let mut groups = vec![
-        (Approach::Remote(STRANGER), "anybody".to_owned()),
-        (Approach::Proxied(STRANGER), "any user on its host, and anybody behind a reverse proxy there".to_owned()),
-    ];
-    for (address, network) in named_networks(view) {
-        groups.push((Approach::Remote(address), format!("every caller from {network}")));
-        groups.push((Approach::Proxied(address), format!("every caller from {network}")));
+    if !hears_strangers(admin) {
+        return Vec::new();
     }
-    let local = "any user on its host, and anybody behind a reverse proxy there that adds no X-Forwarded-For";
-    groups.push((Approach::Local, local.to_owned()));
+    let on_host = "any user on its host, and anybody behind a proxy there";
+    let mut groups = Vec::new();
+    if is_open_to_network(admin) {
+        groups.push((STRANGER, "anybody".to_owned()));
+    } else if admin.uses_forwarded_for {
+        groups.push((STRANGER, on_host.to_owned()));
+    }
+    groups.extend(LOOPBACK.map(|address| (address, on_host.to_owned())));
+    for (address, network) in named_networks(view) {
+        if is_open_to_network(admin) || admin.uses_forwarded_for || address.is_loopback() {
+            groups.push((address, format!("every caller from {network}")));
+        }
+    }
+    // A member of an ensemble refuses every restore.
+    let can_restore = admin.restore && config.snapshot_last_zxid && view.info.my_id.is_none();
     let mut write = None;
     let mut download = None;
-    for (approach, whom) in groups {
-        let rights = rights_of_stranger(view, admin, approach).await;
-        if rights.database && admin.restore && config.snapshot_last_zxid {
+    for (address, whom) in groups {
+        let rights = rights_of_stranger(view, address).await;
+        if rights.database && can_restore {
             write.get_or_insert_with(|| format!("accepts a restore at the admin port from {whom}"));
         }
         if rights.database && admin.snapshot {
@@ -76,6 +86,12 @@ async fn at_admin_port(view: &ServerView, config: &Config) -> Vec<Opening> {
     }
     let reasons = [(AccessQuestion::Write, write), (AccessQuestion::Download, download)];
     reasons.into_iter().filter_map(|(question, reason)| Some(Opening { question, reason: reason? })).collect()
+}
+
+fn why_passwords_are_known(view: &ServerView) -> Option<&'static str> {
+    let reason = "accepts Apache's session passwords, which anybody can compute from a session's ID; to change that, introduce a \
+                  sessionSecret";
+    view.database.read().session_passwords().accepts_apaches().then_some(reason)
 }
 
 fn why_clients_need_no_login(view: &ServerView, config: &Config) -> Option<String> {
@@ -108,10 +124,15 @@ fn what_strangers_may_write(view: &ServerView) -> &'static str {
     }
 }
 
-/// As in Apache, a login in the ACL of `/` may download the database, unless applications are confined.
-fn may_strangers_enter_root_acl(view: &ServerView) -> bool {
+/// Whether a setting gives the database to the logins in the ACL of `/`, and any client can add one.
+fn may_enter_root_acl(view: &ServerView, config: &Config) -> bool {
+    let admin = &config.admin;
     let database = view.database.read();
     let auth = database.auth();
+    let acl_applies = admin.allow_anonymous || admin.operators_by_root_acl;
+    if !acl_applies || !admin.snapshot || !hears_strangers(admin) {
+        return false;
+    }
     let may_change = |root: ZnodeRef<'_>| auth.allows_stored(root.stored_acl(), Perms::ADMIN, &[stranger()]);
     auth.digest_enabled && !auth.confinement.is_enforced() && database.tree().find("/").is_some_and(may_change)
 }

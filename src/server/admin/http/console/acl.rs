@@ -7,7 +7,6 @@ use serde_json::json;
 use zkd_core::database::auth::{AuthConfig, Identity};
 use zkd_core::wire::proto::{Acl, AclBytes, Perms};
 
-use super::logins::digest_identities;
 use super::{ApiError, ApiResult, HttpCall, HttpResult, body, log_change, respond};
 
 /// A new ACL for a znode.
@@ -85,10 +84,7 @@ fn resolve(entry: EditedEntry, current: &[Acl<'static>], auth: &AuthConfig) -> A
         "digest" if entry.id.is_empty() || entry.id.contains(':') || entry.password.is_empty() => {
             return Err(ApiError::invalid("A digest entry needs a name without a colon, and a password."));
         }
-        "digest" => {
-            let identities = digest_identities(auth, &format!("{}:{}", entry.id, entry.password)).unwrap_or_default();
-            identities.first().map(|identity| identity.id.to_string()).unwrap_or_default()
-        }
+        "digest" => auth.digest_id(format!("{}:{}", entry.id, entry.password).as_bytes()),
         _ => entry.id,
     };
     Ok(Acl { perms, scheme: Some(Cow::Owned(entry.scheme)), id: Some(Cow::Owned(id)) })
@@ -103,11 +99,6 @@ fn lockout_warning(path: &str, acl: &[Acl<'_>], auth: &AuthConfig, identities: &
         Some(format!(
             "This ACL does not give your login the permission admin on {path}, so you cannot undo the change."
         ))
-    } else if path == "/" && !Perms::LETTERS.into_iter().all(|(perm, _)| may(perm)) {
-        Some(
-            "This ACL does not give your login all permissions on /, which it needs for snapshots and backups."
-                .to_owned(),
-        )
     } else {
         None
     }
@@ -134,10 +125,9 @@ mod tests {
     #[test]
     fn users_are_warned_before_they_lock_themselves_out() {
         let auth = AuthConfig::default();
-        let alice = digest_identities(&auth, "alice:secret").expect("identities");
+        let alice = [Identity::new("digest", &auth.digest_id(b"alice:secret"))];
         let warns = |path, entry| lockout_warning(path, &[entry], &auth, &alice).is_some();
         assert!(warns("/a", digest("bob", "cdrwa")) && warns("/a", digest("alice", "cdrw")));
-        assert!(!warns("/a", digest("alice", "a")) && warns("/", digest("alice", "a")));
-        assert!(!warns("/", digest("alice", "cdrwa")));
+        assert!(!warns("/a", digest("alice", "a")));
     }
 }

@@ -14,12 +14,13 @@ pub(super) mod reports;
 pub(super) mod search;
 pub(super) mod subtree;
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_TYPE, COOKIE};
-use hyper::{Request, Response, StatusCode};
+use hyper::header::{CONTENT_TYPE, COOKIE, HOST, HeaderValue};
+use hyper::{HeaderMap, Request, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -28,21 +29,25 @@ use zkd_client::admin_api::http_client::Credentials;
 use zkd_core::config::ConsoleAccess;
 
 pub(super) use self::logins::ConsoleLogin;
-use self::logins::{Logins, digest_identities};
+pub use self::logins::ConsoleLogins;
+use self::logins::LoginCredentials;
 use self::reports::MemberReports;
 use super::super::api_error::{ApiError, ApiResult};
+use super::super::json::field;
 use super::content::Content;
 use super::downloads::set_header;
 use super::port::{Caller, not_allowed, not_found, parameter, reply};
-use super::rights::{Rights, Visitor};
+use super::rights::{Proof, Rights, Visitor};
 use super::routes::{AdminRoute, HttpCall, HttpResult, Methods};
-use super::server::Admin;
+use super::server::{Admin, document};
 
 /// The longest request without the data of a znode, bytes.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const TOKEN: &str = "x-console-token";
-const COOKIE_NAME: &str = "zkd_console";
+const COOKIE_PREFIX: &str = "zkd_console_";
+const NOT_NAMED: &str = "The name or the password is wrong, or the configuration does not name this user. Run `zkd console` on this \
+    server's host for a link that logs you in, or add admin.operators=digest:NAME:HASH to the configuration.";
 
 /// Headers of every response. They forbid content from other hosts, inline scripts and styles, and frames of other sites.
 const HEADERS: [(&str, &str); 6] = [
@@ -61,14 +66,15 @@ const HEADERS: [(&str, &str); 6] = [
 /// The console of a server.
 #[derive(Default)]
 pub(super) struct Console {
-    logins: Logins,
+    pub(super) logins: Arc<ConsoleLogins>,
     reports: MemberReports,
 }
 
 #[derive(Deserialize)]
-struct LoginRequest {
-    name: String,
-    password: String,
+#[serde(untagged)]
+enum LoginRequest {
+    Password { name: String, password: String },
+    Link { token: String },
 }
 
 /// Who is logged in, and what the console may do.
@@ -97,12 +103,9 @@ pub(super) async fn answer(admin: &Admin, request: Request<Incoming>, caller: &C
         (Some(_), _) => not_allowed("GET, HEAD"),
         (None, None) => not_found(),
         (None, Some(route)) => {
-            let login = cookie(&request).and_then(|id| admin.console.logins.find(&id));
-            let header = login.as_ref().map(|login| login.credentials.header());
-            let mut visitor = Visitor::new(&admin.view, &admin.config, caller, header.as_deref()).await;
-            let has_token =
-                login.as_ref().zip(request.headers().get(TOKEN)).is_some_and(|(login, token)| *token == login.token);
-            visitor.login = login.map(|login| (login, has_token));
+            // A new login must not inherit the rights of an earlier one.
+            let headers = if name == "login" { &HeaderMap::new() } else { request.headers() };
+            let visitor = visitor_of(admin, headers, caller).await;
             let failed = |error: ApiError| {
                 reply(error.status, Some("application/json"), json!({ "error": error.text }).to_string())
             };
@@ -111,6 +114,22 @@ pub(super) async fn answer(admin: &Admin, request: Request<Incoming>, caller: &C
     };
     HEADERS.into_iter().for_each(|(name, value)| set_header(&mut response, name, value));
     response
+}
+
+/// The sender of a request, with the login in its cookie. A login ends when the configuration no longer names its user.
+async fn visitor_of(admin: &Admin, headers: &HeaderMap, caller: &Caller) -> Visitor {
+    let logins = &admin.console.logins;
+    let login = login_ids(headers).find_map(|id| logins.find(id));
+    if let Some(login) = login {
+        let mut visitor = login.credentials.visitor(&admin.view, caller).await;
+        if visitor.is_named {
+            let has_token = headers.get(TOKEN).is_some_and(|token| *token == login.token);
+            visitor.login = Some((login, has_token));
+            return visitor;
+        }
+        logins.remove(&login);
+    }
+    Visitor::new(&admin.view, Proof { caller: caller.clone(), header: None }).await
 }
 
 pub(super) async fn session(HttpCall { admin, visitor, .. }: HttpCall<'_>) -> HttpResult {
@@ -131,29 +150,55 @@ pub(super) async fn session(HttpCall { admin, visitor, .. }: HttpCall<'_>) -> Ht
 }
 
 pub(super) async fn log_in(HttpCall { admin, visitor, request, .. }: HttpCall<'_>) -> HttpResult {
-    let logged_in = body(request).await.and_then(|LoginRequest { name, password }| {
-        if name.is_empty() || name.contains(':') {
-            return Err(ApiError::invalid("The name must not be empty or contain a colon."));
-        }
-        let (credentials, auth) = (Credentials::digest(&name, &password), admin.view.database.read().auth().clone());
-        let proven = digest_identities(&auth, &credentials.data)
-            .filter(|all| auth.admits(all) || auth.admits(&visitor.identities));
-        let proven =
-            proven.ok_or_else(|| ApiError::forbidden("This server does not accept digest logins from clients."))?;
-        if proven.iter().any(|one| auth.is_wrong_password(one)) {
-            return Err(ApiError::forbidden("The password is wrong."));
-        }
-        let no_id = |error| ApiError::failed(format!("Cannot get random numbers from the operating system: {error}"));
-        Ok((admin.console.logins.add(name.clone(), credentials).map_err(no_id)?, name))
-    });
-    let from = visitor.from;
+    let (from, cookie) = (visitor.from, cookie_name(admin, request.headers()));
+    let logged_in = add_login(admin, &visitor.proof.caller, request).await;
     let (id, user) = logged_in.inspect_err(|failure| {
         tracing::warn!(%from, reason = failure.text, "console login failed");
     })?;
     tracing::info!(%from, user, "a user logged in to the console");
     let mut response = respond(json!({}))?;
-    set_header(&mut response, "set-cookie", &format!("{COOKIE_NAME}={id}; Path=/; HttpOnly; SameSite=Strict"));
+    set_header(&mut response, "set-cookie", &format!("{cookie}={id}; Path=/; HttpOnly; SameSite=Strict"));
     Ok(response)
+}
+
+/// Returns the id of the new login, and its user.
+async fn add_login(admin: &Admin, browser: &Caller, request: Request<Incoming>) -> ApiResult<(String, String)> {
+    let logins = &admin.console.logins;
+    let credentials = match body(request).await? {
+        LoginRequest::Password { name, .. } if name.is_empty() || name.contains(':') => {
+            return Err(ApiError::invalid("The name must not be empty or contain a colon."));
+        }
+        LoginRequest::Password { name, password } => {
+            LoginCredentials { password: Some(Credentials::digest(&name, &password)), issuer: None }
+        }
+        LoginRequest::Link { token } => {
+            let used_up =
+                "This link has expired, was used before, or is for another server. `zkd console` prints a new one.";
+            LoginCredentials::of_link(
+                logins.take_link(&token, Instant::now()).ok_or_else(|| ApiError::forbidden(used_up))?,
+            )
+        }
+    };
+    let Visitor { is_named: true, user, .. } = credentials.visitor(&admin.view, browser).await else {
+        return Err(ApiError::forbidden(NOT_NAMED));
+    };
+    Ok((logins.add(user.clone(), credentials).map_err(no_random_numbers)?, user))
+}
+
+/// The command `console_link`.
+pub(super) async fn link(HttpCall { admin, route, visitor, .. }: HttpCall<'_>) -> HttpResult {
+    if admin.config.console == ConsoleAccess::Off {
+        return Err(ApiError::refused("this server has admin.console=off"));
+    }
+    if admin.config.command_url.is_empty() {
+        return Err(ApiError::refused("this server has no console, because admin.commandURL=/ takes its URL"));
+    }
+    let token = admin.console.logins.add_link(visitor.proof.clone(), Instant::now()).map_err(no_random_numbers)?;
+    Ok(document(StatusCode::OK, route, vec![field("token", token)]))
+}
+
+fn no_random_numbers(error: std::io::Error) -> ApiError {
+    ApiError::failed(format!("Cannot get random numbers from the operating system: {error}"))
 }
 
 pub(super) async fn log_out(call: HttpCall<'_>) -> HttpResult {
@@ -204,10 +249,20 @@ async fn limited_body<T: DeserializeOwned>(request: Request<Incoming>, bytes_max
     text.map(|text| serde_json::from_slice(&text).map_err(|error| ApiError::invalid(error.to_string()))).transpose()
 }
 
-fn cookie(request: &Request<Incoming>) -> Option<String> {
-    let cookies = request.headers().get_all(COOKIE).iter().filter_map(|header| header.to_str().ok());
-    let mut pairs = cookies.flat_map(|header| header.split(';')).filter_map(|pair| pair.trim().split_once('='));
-    pairs.find(|(name, _)| *name == COOKIE_NAME).map(|(_, id)| id.to_owned())
+/// Browsers keep cookies by host, whatever the port. So each console needs a name of its own, also behind tunnels and proxies.
+fn cookie_name(admin: &Admin, headers: &HeaderMap) -> String {
+    let mut name = crc32fast::Hasher::new();
+    name.update(headers.get(HOST).map(HeaderValue::as_bytes).unwrap_or_default());
+    name.update(&admin.config.port.to_be_bytes());
+    name.update(&admin.view.info.my_id.unwrap_or_default().0.to_be_bytes());
+    format!("{COOKIE_PREFIX}{:08x}", name.finalize())
+}
+
+/// The logins that the browser has at all consoles on this host.
+fn login_ids(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let cookies = headers.get_all(COOKIE).iter().filter_map(|header| header.to_str().ok());
+    let pairs = cookies.flat_map(|header| header.split(';')).filter_map(|pair| pair.trim().split_once('='));
+    pairs.filter(|(name, _)| name.starts_with(COOKIE_PREFIX)).map(|(_, id)| id)
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::interval;
 use zkd_client::admin_api::access::AccessList;
-use zkd_client::admin_api::http_client::{ActionEvent, AdminError, Credentials};
+use zkd_client::admin_api::http_client::{ActionEvent, AdminError, Connector};
 use zkd_client::admin_api::overview::{Member, Overview};
 use zkd_client::admin_api::parameters::{Parameters, read};
 use zkd_client::admin_api::rebalance::RebalancePasses;
@@ -68,14 +68,16 @@ pub(in super::super) async fn act(HttpCall { admin, visitor, request, .. }: Http
     if changes {
         tracing::info!(from = %visitor.from, user = visitor.user, action = route.primary(), "action requested through the console");
     }
-    let (overview, login) = (admin.console.reports.members(view).await, visitor.console_login()?.credentials.clone());
-    let (needs_https, (lines, rest)) = (admin.config.has_tls(), mpsc::channel(LINES_MAX));
-    let relay = Relay { view: view.clone(), overview, route, visitor: visitor.clone(), login, needs_https, lines };
+    let overview = admin.console.reports.members(view).await;
+    let connector = Connector { timeout: Some(SILENCE_MAX), ..visitor.console_login()?.connector(view) };
+    let (lines, rest) = mpsc::channel(LINES_MAX);
+    let relay = Relay { view: view.clone(), overview, route, visitor: visitor.clone(), connector, lines };
     // When the response is dropped, the members see their caller disconnect.
     tokio::spawn(async move {
         tokio::select! {
             () = relay.run(&calls, changes) => {}
             () = heartbeat(&relay.lines) => {}
+            _ = relay.visitor.loses(&relay.view, Rights::Operator), if !changes => {}
             () = relay.lines.closed() => {}
         }
     });
@@ -88,9 +90,7 @@ struct Relay {
     overview: Arc<Overview>,
     route: &'static AdminRoute,
     visitor: Visitor,
-    login: Credentials,
-    /// Whether this admin server has HTTPS.
-    needs_https: bool,
+    connector: Connector,
     lines: Sender<Bytes>,
 }
 
@@ -159,14 +159,11 @@ impl Relay {
 
     async fn forward(&self, member: &Member, parameters: &Parameters) -> Result<Value, String> {
         let (url, lines) = (admin_url(member)?, &self.lines);
-        if self.needs_https && !url.secure {
-            return Err(
-                "Its admin server has no HTTPS, so your password was not sent. Set admin.forceHttps=true there."
-                    .to_owned(),
-            );
+        if self.connector.withholds_password(url) {
+            let refusal =
+                "Its admin server has no HTTPS, so your password was not sent. Set admin.forceHttps=true there.";
+            return Err(refusal.to_owned());
         }
-        let mut connector = self.view.peers.connector().with_login(self.login.clone());
-        connector.timeout = Some(SILENCE_MAX);
         let mut dropped = 0_u64;
         let pass_on = |event| match event {
             ActionEvent::Progress(text) => {
@@ -176,7 +173,7 @@ impl Relay {
                 dropped += u64::from(lines.try_send(line(&json!({ "member": member.id, "item": item }))).is_err());
             }
         };
-        let outcome = connector.act((url, member.id), self.route.primary(), parameters, pass_on).await;
+        let outcome = self.connector.act((url, member.id), self.route.primary(), parameters, pass_on).await;
         if dropped > 0 {
             let _gone = lines
                 .send(line(&json!({ "member": member.id, "item": { "kind": "dropped", "count": dropped } })))

@@ -67,6 +67,9 @@ pub(super) fn admin_url(member: &Member) -> Result<&AdminUrl, String> {
     if let Some(why) = &member.error {
         return Err(format!("It does not answer ({why})."));
     }
+    if member.is_foreign {
+        return Err("A server of another ensemble answers at its address.".to_owned());
+    }
     member.admin.as_ref().ok_or_else(|| {
         "It has no admin server that can be reached from here: that is disabled or listens only on a loopback address, or the \
          member runs Apache ZooKeeper or an older release of zkd."
@@ -115,19 +118,27 @@ pub(in super::super) async fn history(HttpCall { admin, request, .. }: HttpCall<
 pub(in super::super) async fn top(HttpCall { admin, visitor, request, .. }: HttpCall<'_>) -> HttpResult {
     let Ok(login) = visitor.console_login() else { return respond(json!({ "members": [] })) };
     let (view, reports, reader) = (&admin.view, &admin.console.reports, visitor.path_reader());
-    let own = |reader| json!(Json::from(top::top(view, reader)));
+    let own = |reader: &PathReader| json!(Json::from(top::top(view, reader)));
     if parameter(&request, "members").is_none() {
-        return respond(own(reader));
+        return respond(own(&reader));
     }
-    let mut connector = Connector { guards_password: admin.config.has_tls(), ..view.peers.connector() };
-    connector.login = matches!(reader, PathReader::Operator).then(|| login.credentials.clone());
-    let shared = if connector.login.is_some() { &reports.top_for_operators } else { &reports.top };
-    let mut all = of_all(admin, shared, "top", connector, &|| own(PathReader::Operator)).await;
+    let is_operator = matches!(reader, PathReader::Operator);
+    let (shared, connector) = if is_operator {
+        (&reports.top_for_operators, login.connector(view))
+    } else {
+        (&reports.top, view.peers.connector())
+    };
+    let mut all = of_all(admin, shared, "top", connector, &|| own(&PathReader::Operator)).await;
     // The others have judged by this server's address and certificate.
     let members = all["members"].as_array_mut().into_iter().flatten();
     let lists = members.filter_map(|member| member["report"].as_object_mut()).flat_map(|report| report.values_mut());
-    for path in lists.filter_map(Value::as_array_mut).flatten().filter_map(|row| row.get_mut("path")) {
-        *path = reader.shorten(&view.database.read(), path.as_str().unwrap_or_default()).into();
+    for row in lists.filter_map(Value::as_array_mut).flatten().filter_map(Value::as_object_mut) {
+        if let Some(path) = row.get_mut("path") {
+            *path = reader.shorten(&view.database.read(), path.as_str().unwrap_or_default()).into();
+        }
+        if !is_operator {
+            row.remove("user");
+        }
     }
     let id = |member: &Value| member["id"].as_u64().and_then(|id| id.try_into().ok());
     let merged =

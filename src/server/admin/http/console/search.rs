@@ -15,6 +15,7 @@ const ZNODES_AT_ONCE: usize = 1000;
 /// Returns `paths`, and `is_complete` unless a limit has ended the search.
 pub(in super::super) async fn search(HttpCall { admin, visitor, request, .. }: HttpCall<'_>) -> HttpResult {
     let (text, began) = (parameter(&request, "text").unwrap_or_default().to_lowercase(), Instant::now());
+    let reader = PathReader::Client(visitor.identities.as_slice().into());
     let mut paths = Vec::new();
     let mut next = Some(0);
     while let Some(from) = next.filter(|_| paths.len() <= RESULTS_MAX && began.elapsed() < TIME_MAX) {
@@ -22,9 +23,7 @@ pub(in super::super) async fn search(HttpCall { admin, visitor, request, .. }: H
             let database = admin.view.database.read();
             database.tree().scan(from, ZNODES_AT_ONCE, |znode| {
                 let path = znode.path();
-                if is_match(&path.to_lowercase(), &text)
-                    && PathReader::Client(&visitor.identities).may_name(&database, &path)
-                {
+                if is_match(&path.to_lowercase(), &text) && reader.may_name(&database, &path) {
                     paths.push(path);
                 }
             })

@@ -1,14 +1,20 @@
 //! Who a caller is, and what it may do. Every route of the admin server and of the console is checked here.
+//!
+//! A caller has rights only if the server's owner has named it. Where it calls from proves nothing: a local caller may be a
+//! proxy or a web page. The ACL of `/` applies only if a setting says so, because any client can change an open one.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hyper::StatusCode;
+use tokio::time::sleep;
 use zkd_client::admin_api::http_client::DIGEST_IN_BASE64;
-use zkd_core::config::{AdminConfig, ConsoleAccess, HostPort, is_wildcard};
+use zkd_core::config::{ConsoleAccess, HostPort, is_wildcard};
 use zkd_core::database::auth::{AuthConfig, Identity};
+use zkd_core::database::pipeline::Database;
 use zkd_core::database::tree::SettingsZnode;
 use zkd_core::wire::ids::Zxid;
 use zkd_core::wire::proto::{Acl, Auth, Perms};
@@ -21,11 +27,14 @@ use super::super::view::ServerView;
 use super::console::ConsoleLogin;
 use super::port::Caller;
 
+/// How often the rights of a caller are checked while it receives a stream.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// What a route needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Rights {
     Anyone,
-    /// What Apache ties to the ACL of `/`: the whole database, and shedding connections. Operators have these rights too.
+    /// An operator or, with `admin.backup.allowAnonymous`, whoever Apache admits: a caller with all permissions on `/`.
     Database,
     /// zkd's own actions.
     Operator,
@@ -33,7 +42,7 @@ pub(super) enum Rights {
     CurrentOperator,
     /// A login at the console, with the token of its page.
     ConsoleUser,
-    /// A login at the console of a caller that could open a session at the client port.
+    /// A login at the console of an operator, or of an application that could open a session at the client port.
     ReadZnodes,
     /// Both, and `admin.console=write`.
     WriteZnodes,
@@ -43,16 +52,6 @@ type Refusal = (StatusCode, &'static str);
 
 const NO_LOGIN: Refusal = (StatusCode::UNAUTHORIZED, "Auth info is missing for the command");
 const INVALID_LOGIN: Refusal = (StatusCode::UNAUTHORIZED, "Not authenticated");
-const NOT_IN_ACL: Refusal = (StatusCode::FORBIDDEN, "Not authorized");
-const ANONYMOUS: Refusal = (
-    StatusCode::UNAUTHORIZED,
-    "Not authenticated: from another machine this command needs the super user's password, a digest identity listed in the ACL \
-     of /, or a client certificate. zkd's commands take these with --auth and --cert. admin.backup.allowAnonymous=true disables \
-     this check",
-);
-const NO_OPERATOR: &str = "This needs authentication as the superuser or as an identity in admin.operators, or a zkd \
-    command that is run as root on this server's host. With admin.operatorsByRootAcl=true, all permissions on / are \
-    enough, as in zkd 0.2.0";
 const NOT_CURRENT: Refusal =
     (StatusCode::CONFLICT, "This server has no leader, or is still applying the shared settings. Try again.");
 const NO_CLIENT: Refusal = (
@@ -64,9 +63,18 @@ const NO_CERTIFICATE: Refusal = (
     "This server accepts clients only over TLS. To see its data, log in as an operator, or give your browser a client certificate.",
 );
 
+/// What a caller has presented. Its rights follow from this and the current settings, so they end with the credential.
+#[derive(Clone)]
+pub(super) struct Proof {
+    pub(super) caller: Caller,
+    /// The login, in the syntax of `Authorization`.
+    pub(super) header: Option<String>,
+}
+
 /// The sender of a request, with its rights.
 #[derive(Clone)]
 pub(super) struct Visitor {
+    pub(super) proof: Proof,
     pub(super) from: SocketAddr,
     pub(super) ip: IpAddr,
     pub(super) certificate_id: Option<String>,
@@ -76,63 +84,87 @@ pub(super) struct Visitor {
     pub(super) identities: Vec<Identity>,
     /// Its login at the console, and whether the request has the token for it.
     pub(super) login: Option<(Arc<ConsoleLogin>, bool)>,
-    not_for_database: Option<Refusal>,
-    not_operator: Option<Refusal>,
+    /// Whether the configuration names it, as an operator or as an application.
+    pub(super) is_named: bool,
+    not_for_database: Option<ApiError>,
+    not_operator: Option<ApiError>,
     not_client: Option<Refusal>,
     not_current: Option<Refusal>,
     console: ConsoleAccess,
 }
 
+impl From<Refusal> for ApiError {
+    fn from((status, text): Refusal) -> Self {
+        Self::new(status, text)
+    }
+}
+
 impl Visitor {
-    /// `header` is the login, in the syntax of `Authorization`.
-    pub(super) async fn new(view: &ServerView, config: &AdminConfig, caller: &Caller, header: Option<&str>) -> Self {
+    pub(super) async fn new(view: &ServerView, proof: Proof) -> Self {
+        let caller = &proof.caller;
         let [plain, secure] = client_ports(view);
         let (reaches_plain, reaches_secure) = (reaches(caller, plain).await, reaches(caller, secure).await);
+        let settings = view.settings.get();
+        let config = &settings.admin;
         let has_quorum = view.mode().has_quorum();
-        let (database, ip) = (view.database.read(), caller.ip.unwrap_or_else(|| caller.from.ip()));
-        let (auth, root) = (database.auth(), database.tree().find("/"));
-        let login = header.ok_or(NO_LOGIN).and_then(|header| identities(auth, header, caller).ok_or(INVALID_LOGIN));
+        let database = view.database.read();
+        let auth = database.auth();
+        let ip = caller.ip.unwrap_or_else(|| caller.from.ip());
+
+        let login = match &proof.header {
+            None => Err(NO_LOGIN),
+            Some(_) if caller.is_revoked(auth) => Err(INVALID_LOGIN),
+            Some(header) => identities(auth, header, caller).ok_or(INVALID_LOGIN),
+        };
         let proven = login.as_deref().unwrap_or_default();
-        let has = |scheme| proven.iter().any(|one| &*one.scheme == scheme);
-        let (stored, sharing) = (SettingsZnode::zxid_in(database.tree()), view.metrics.settings.health.lock().clone());
+        let has_certificate = proven.iter().any(|one| &*one.scheme == "x509");
+        let is_member = caller.as_member.is_some() && has_certificate;
+        // Anybody can invent a digest login, so it proves something only if the server has its hash.
+        let is_verified = has_certificate
+            || auth.has_operator(proven)
+            || auth.is_application(proven)
+            || has_digest_in_root_acl(&database, proven);
+        let owns_root = owns_root(&database, proven);
+        let is_operator = is_member
+            || caller.host_user.is_some()
+            || auth.has_operator(proven)
+            || caller.ip.is_some_and(|ip| auth.is_operator(&Identity::ip(ip)))
+            || config.operators_by_root_acl && owns_root && (is_verified || config.allow_anonymous);
+        // The database has the znodes of all applications.
+        let may_download = is_operator || config.allow_anonymous && owns_root && !auth.confinement.is_enforced();
+
+        let stored = SettingsZnode::zxid_in(database.tree());
+        let sharing = view.metrics.settings.health.lock().clone();
         // A new server does not know yet which certificates are revoked.
         let is_new = sharing.applied == Some(Zxid::ZERO)
             && (sharing.awaits(stored) || !has_quorum && database.last_zxid() == Zxid::ZERO);
-        let is_member = caller.is_member && has("x509");
-        let doubts_certificate = is_new && has("x509") && !is_member;
-        let is_named = login.is_ok()
-            && (is_member
-                || caller.host_user.is_some()
-                || proven.iter().chain(&caller.ip.map(Identity::ip)).any(|one| auth.is_operator(one)));
-        // Anybody can invent a digest login, so it proves something only if the server has its hash.
-        let is_in_acl = |one: &Identity| {
-            let is_for =
-                |entry: &Acl<'_>| entry.scheme.as_deref() == Some("digest") && entry.id.as_deref() == Some(&*one.id);
-            root.is_some_and(|root| root.acl().entries().iter().any(is_for))
+        let status = if owns_root && !is_verified { StatusCode::UNAUTHORIZED } else { StatusCode::FORBIDDEN };
+        let refusal_unless = |is_allowed: bool, alternative: &str| match &login {
+            Err(refusal) => Some(ApiError::from(*refusal)),
+            Ok(_) if is_new && has_certificate && !is_member => Some(NOT_CURRENT.into()),
+            Ok(_) if is_allowed => None,
+            Ok(_) => Some(ApiError::new(status, how_to_admit(auth, proven, ip) + alternative)),
         };
-        let is_verified = has("x509") || proven.iter().any(|one| auth.is_operator(one) || is_in_acl(one));
-        let may = |(perms, _)| root.is_some_and(|root| auth.allows_stored(root.stored_acl(), perms, proven));
-        let not_for_database = match &login {
-            Err(refusal) => Some(*refusal),
-            Ok(_) if doubts_certificate => Some(NOT_CURRENT),
-            Ok(_) if is_named => None,
-            Ok(_) if !Perms::LETTERS.into_iter().all(may) => Some(NOT_IN_ACL),
-            // Everybody has all permissions until the ACL is changed.
-            Ok(_) => (!is_verified && !caller.is_local && !config.allow_anonymous).then_some(ANONYMOUS),
+        let not_operator = refusal_unless(is_operator, "");
+        let as_in_apache =
+            ". Or, as in Apache, give it all permissions on a restricted / and add admin.backup.allowAnonymous=true";
+        let not_for_database =
+            refusal_unless(may_download, if auth.confinement.is_enforced() { "" } else { as_in_apache });
+
+        let not_client = if not_operator.is_none() || reaches_plain {
+            None
+        } else if reaches_secure {
+            caller.certificate_id.is_none().then_some(NO_CERTIFICATE)
+        } else {
+            Some(NO_CLIENT)
         };
-        let is_on_host = caller.is_local && !caller.hides_client;
-        let acl_decides = config.operators_by_root_acl || is_on_host && !auth.names_operators();
-        let not_operator = match not_for_database {
-            refusal if is_named || acl_decides || login.is_err() => refusal,
-            refusal => Some((refusal.unwrap_or(NOT_IN_ACL).0, NO_OPERATOR)),
-        };
-        // The database has the znodes of all applications.
-        let not_for_database = not_for_database.or_else(|| not_operator.filter(|_| auth.confinement.is_enforced()));
-        let has_credentials =
-            caller.certificate_id.is_some() || not_operator.is_none() && (is_named || config.operators_by_root_acl);
-        let not_client = if reaches_secure { (!has_credentials).then_some(NO_CERTIFICATE) } else { Some(NO_CLIENT) };
         let certificate_id = caller.certificate_id.clone().filter(|_| reaches_secure);
         let certified = certificate_id.iter().flat_map(|id| auth.certificate_identities(id));
+        let mut identities: Vec<_> = proven.iter().cloned().chain([Identity::ip(ip)]).chain(certified).collect();
+        if caller.host_user.is_some() {
+            identities.extend(auth.owner_identities());
+        }
+        let is_named_client = auth.is_application(&identities) || auth.has_operator(&identities);
         Self {
             from: caller.from,
             ip,
@@ -141,29 +173,31 @@ impl Visitor {
                 None if is_verified => auth.users(proven),
                 None => auth.users(&[Identity::ip(ip)]),
             },
-            identities: proven.iter().cloned().chain([Identity::ip(ip)]).chain(certified).collect(),
+            is_named: not_operator.is_none() || login.is_ok() && is_named_client,
+            identities,
             certificate_id,
             login: None,
             not_for_database,
             not_operator,
-            not_client: not_client.filter(|_| !reaches_plain),
+            not_client,
             not_current: (!has_quorum || sharing.awaits(stored)).then_some(NOT_CURRENT),
             console: config.console,
+            proof,
         }
     }
 
     pub(super) fn check(&self, rights: Rights) -> ApiResult<()> {
         let refusal = match (rights, &self.login) {
             (Rights::Anyone, _) | (Rights::ConsoleUser, Some((_, true))) => None,
-            (Rights::Database, _) => self.not_for_database,
-            (Rights::Operator, _) => self.not_operator,
-            (Rights::CurrentOperator, _) => self.not_operator.or(self.not_current),
-            (_, None) => Some((StatusCode::UNAUTHORIZED, "Log in first.")),
-            (Rights::ReadZnodes, _) => self.not_client,
-            (_, Some((_, false))) => Some((StatusCode::FORBIDDEN, "This page has expired. Reload it.")),
-            (Rights::WriteZnodes, _) => self.check_writable().map(|()| self.not_client)?,
+            (Rights::Database, _) => self.not_for_database.clone(),
+            (Rights::Operator, _) => self.not_operator.clone(),
+            (Rights::CurrentOperator, _) => self.not_operator.clone().or_else(|| self.not_current.map(ApiError::from)),
+            (_, None) => Some(ApiError::new(StatusCode::UNAUTHORIZED, "Log in first.")),
+            (Rights::ReadZnodes, _) => self.not_client.map(ApiError::from),
+            (_, Some((_, false))) => Some(ApiError::forbidden("This page has expired. Reload it.")),
+            (Rights::WriteZnodes, _) => self.check_writable().err().or_else(|| self.not_client.map(ApiError::from)),
         };
-        refusal.map_or(Ok(()), |(status, text)| Err(ApiError::new(status, text)))
+        refusal.map_or(Ok(()), Err)
     }
 
     /// Checks that the console may change something.
@@ -172,20 +206,56 @@ impl Visitor {
         if self.console == ConsoleAccess::Write { Ok(()) } else { Err(ApiError::forbidden(refusal)) }
     }
 
-    pub(super) fn path_reader(&self) -> PathReader<'_> {
-        match (self.not_operator, self.not_client) {
+    /// Waits until the caller's credential no longer gives it these rights.
+    pub(super) async fn loses(&self, view: &ServerView, rights: Rights) -> ApiError {
+        loop {
+            sleep(RECHECK_INTERVAL).await;
+            if let Err(refusal) = Self::new(view, self.proof.clone()).await.check(rights) {
+                return refusal;
+            }
+        }
+    }
+
+    pub(super) fn path_reader(&self) -> PathReader {
+        match (&self.not_operator, self.not_client) {
             (None, _) => PathReader::Operator,
-            (_, None) => PathReader::Client(&self.identities),
+            (_, None) => PathReader::Client(self.identities.as_slice().into()),
             _ => PathReader::Outsider,
         }
     }
 }
 
+/// Whether the ACL of `/` gives these identities all permissions.
+fn owns_root(database: &Database, proven: &[Identity]) -> bool {
+    let Some(root) = database.tree().find("/") else { return false };
+    Perms::LETTERS.into_iter().all(|(perms, _)| database.auth().allows_stored(root.stored_acl(), perms, proven))
+}
+
+fn has_digest_in_root_acl(database: &Database, proven: &[Identity]) -> bool {
+    let Some(root) = database.tree().find("/") else { return false };
+    let is_proven = |entry: &Acl<'_>| proven.iter().any(|one| entry.id.as_deref() == Some(&*one.id));
+    root.acl().entries().iter().any(|entry| entry.scheme.as_deref() == Some("digest") && is_proven(entry))
+}
+
+/// The refusal of a caller that is not an operator. It is logged, so it has no hash of a password.
+fn how_to_admit(auth: &AuthConfig, proven: &[Identity], ip: IpAddr) -> String {
+    let (entry, caveat) = match proven.iter().find(|one| ["digest", "x509"].contains(&&*one.scheme)) {
+        Some(one) if &*one.scheme == "digest" => (format!("digest:{:.200}:HASH", auth.user(one)), ""),
+        Some(one) => (format!("x509:{}", one.id), ""),
+        None => (format!("ip:{ip}"), ", which admits everybody at that address"),
+    };
+    format!(
+        "Not authorized: this needs an operator, such as the superuser, or a zkd command that root or the server's user runs on \
+         its host. To make this caller one, add admin.operators={entry} to the configuration{caveat}"
+    )
+}
+
 /// Whether a client port listens on an address that the caller is known to reach.
 async fn reaches(caller: &Caller, port: Option<HostPort>) -> bool {
-    let Some(port) = port.filter(|_| caller.ip.is_some()) else { return false };
+    let (Some(port), Some(ip)) = (port, caller.ip) else { return false };
     let is_same = |all: Vec<SocketAddr>| all.iter().any(|at| at.ip() == caller.to);
-    caller.is_local
+    ip.is_loopback()
+        || ip == caller.to
         || is_wildcard(&port.host)
         || !caller.to.is_loopback() && resolve(port.to_string()).await.is_ok_and(is_same)
 }

@@ -1,7 +1,6 @@
 //! Checks every route against every kind of caller.
 
-use zkd_client::admin_api::http_client::Credentials;
-use zkd_core::config::Config;
+use zkd_core::config::{AdminConfig, Config};
 use zkd_core::database::auth::{Confinement, digest_id};
 use zkd_core::database::pipeline::Database;
 use zkd_core::database::tree::{Tree, TreeOptions};
@@ -26,7 +25,7 @@ const KINDS: [(char, &str); 6] = [
     ('d', "snapshot snapshot_file txn_log restore shed_connections backup_completed"),
     (
         'o',
-        "sessions session trace session_close leader_move member_add member_remove member_replace drain resume rebalance reload config_list config_get config_set config_unset config_password config_adopt access_list app_list app_add app_remove",
+        "sessions session trace session_close leader_move member_add member_remove member_replace drain resume rebalance reload config_list config_get config_set config_unset config_password config_adopt console_link access_list app_list app_add app_remove",
     ),
     ('u', "/logout /act"),
     ('r', "/children /znode /search /subtree"),
@@ -56,7 +55,7 @@ async fn visitor(facts: &str, header: &str) -> Visitor {
     auth.operators.extend(has("ann").then(|| Identity::new("digest", &digest_id(b"ann:pw"))));
     auth.operators.extend(has("network").then(|| Identity::new("ip", "192.0.2.0/24")));
     if has("confined") {
-        let rule = [("appRule.a".to_owned(), "path=/a for sasl:a".to_owned())];
+        let rule = [("appRule.a".to_owned(), format!("path=/a for digest:{}", digest_id(b"app:pw")))];
         auth.confinement = Confinement::new(Config::parse_embedded(&rule).expect("a rule").applications);
     }
     let mut view = member_view(Mode::Leader, None);
@@ -67,76 +66,81 @@ async fn visitor(facts: &str, header: &str) -> Visitor {
         view.secure_address.set(Some(HostPort::new(None, 2281)));
     }
     let console = if has("read-only") { ConsoleAccess::Read } else { ConsoleAccess::Write };
-    let config = AdminConfig {
+    let admin = AdminConfig {
         console,
         operators_by_root_acl: has("old-rule"),
         allow_anonymous: has("anonymous"),
         ..AdminConfig::default()
     };
+    view.settings.set(Arc::new(Config { admin, ..Config::clone(&view.settings.get()) }));
     let [ip, to] = if has("local") { [[127, 0, 0, 1]; 2] } else { [[192, 0, 2, 7], [192, 0, 2, 1]] }.map(IpAddr::from);
     let certificate_id = (has("certificate") || has("member")).then(|| "CN=host".to_owned());
     let caller = Caller {
-        is_member: has("member"),
-        is_local: has("local"),
+        as_member: has("member").then(Default::default),
         certificate_id,
         host_user: has("root").then_some(0),
         ..Caller::new((ip, 1).into(), to)
     };
     let forwarded = facts.split(' ').filter_map(|fact| fact.strip_prefix("for=")?.parse().ok());
     let caller = caller.behind_proxy(&forwarded.map(|value| ("x-forwarded-for".parse().unwrap(), value)).collect());
-    let untrusted = facts.split(' ').filter_map(|fact| fact.strip_prefix("header=")?.parse().ok());
-    let caller = caller.noting_proxy(&untrusted.map(|name| (name, "192.0.2.7".parse().unwrap())).collect());
-    let mut visitor = Visitor::new(&view, &config, &caller, Some(header).filter(|header| !header.is_empty())).await;
-    let login = Arc::new(ConsoleLogin::new(String::new(), Credentials::digest("", "")).unwrap());
-    visitor.login = has("console").then_some((login, !has("other-site")));
+    let header = (!header.is_empty()).then(|| header.to_owned());
+    let mut visitor = Visitor::new(&view, Proof { caller, header }).await;
+    if has("console") && visitor.is_named {
+        visitor.login = Some((Arc::new(ConsoleLogin::example()), !has("other-site")));
+    }
     visitor
 }
 
 #[tokio::test]
 async fn every_route_admits_only_the_callers_that_it_is_for() {
     for (facts, header, admitted) in [
+        // The default settings.
         ("local", "", "-"),
-        ("local", "ip", "-do"),
+        ("local", "ip", "-"),
         ("local", "x509", "-"),
-        ("local restricted", "ip", "-"),
-        ("local superuser", "ip", "-d"),
-        ("local ann", "ip", "-d"),
-        ("local root superuser restricted confined", "ip", "-do"),
-        ("local superuser", "digest super:wrong", "-"),
-        ("local superuser old-rule", "ip", "-do"),
+        ("local console", "digest any:body", "-"),
         ("", "ip", "-"),
-        ("anonymous", "ip", "-d"),
-        ("", "digest app:wrong", "-"),
-        ("restricted", "digest app:pw", "-d"),
-        ("superuser old-rule", "digest app:pw", "-do"),
+        ("console", "digest app:pw", "-"),
+        ("restricted console", "digest app:pw", "-"),
+        ("certificate", "x509", "-"),
+        ("certificate console", "digest any:body", "-"),
+        ("member", "ip", "-do"),
+        ("member console", "digest any:body", "-"),
+        ("local root", "ip", "-do"),
+        ("local root console", "ip", "-dourw"),
+        // Callers whom the configuration names.
+        ("local root superuser restricted confined", "ip", "-do"),
+        ("local superuser", "ip", "-"),
+        ("local superuser console", "digest super:wrong", "-"),
         ("superuser restricted", "digest super:pw", "-do"),
         ("ann restricted", "digest ann:pw", "-do"),
         ("ann network", "digest ann:wrong", "-"),
         ("network restricted", "ip", "-do"),
         ("network", "", "-"),
-        ("certificate", "x509", "-d"),
-        ("member superuser", "ip", "-do"),
-        ("member superuser", "digest any:body", "-"),
-        // A proxy on this host makes its clients no operators.
-        ("local header=x-forwarded-for", "ip", "-d"),
-        ("local header=forwarded", "ip", "-d"),
-        ("local superuser header=x-real-ip", "digest super:pw", "-do"),
+        ("confined console", "digest app:pw", "-urw"),
+        ("confined console", "digest app:wrong", "-"),
+        // Settings by which the ACL of the root applies.
+        ("anonymous", "ip", "-d"),
+        ("anonymous restricted", "ip", "-"),
+        ("anonymous restricted", "digest app:pw", "-d"),
+        ("anonymous confined", "digest app:pw", "-"),
+        ("old-rule local", "ip", "-"),
+        ("old-rule anonymous", "ip", "-do"),
+        ("old-rule superuser", "digest app:pw", "-do"),
         // Only the last forwarded address is from the proxy.
-        ("local for=127.0.0.1", "ip", "-do"),
-        ("local for=127.0.0.1,198.51.100.1", "ip", "-"),
+        ("local for=127.0.0.1", "ip", "-"),
         ("local network for=192.0.2.7 for=198.51.100.1", "ip", "-"),
         ("local network for=198.51.100.1,192.0.2.7", "ip", "-do"),
-        ("local for=unknown", "ip", "-"),
-        ("console", "digest any:body", "-urw"),
-        ("console other-site", "digest any:body", "-r"),
-        ("console read-only", "digest any:body", "-ur"),
-        ("console bound=127.0.0.1", "digest any:body", "-u"),
-        ("console bound=127.0.0.1 local", "digest any:body", "-dourw"),
-        ("console bound=127.0.0.1 local for=192.0.2.7", "digest any:body", "-u"),
-        ("console bound=198.51.100.1", "digest any:body", "-u"),
-        ("console bound=192.0.2.1", "digest any:body", "-urw"),
-        ("console tls", "digest app:pw", "-du"),
-        ("console tls certificate", "digest any:body", "-urw"),
+        ("local network for=unknown", "ip", "-"),
+        // The console gives an application no more than the client port would.
+        ("confined console other-site", "digest app:pw", "-r"),
+        ("confined console read-only", "digest app:pw", "-ur"),
+        ("confined console bound=127.0.0.1", "digest app:pw", "-u"),
+        ("confined console bound=127.0.0.1 local", "digest app:pw", "-urw"),
+        ("confined console bound=127.0.0.1 local for=192.0.2.7", "digest app:pw", "-u"),
+        ("confined console bound=192.0.2.1", "digest app:pw", "-urw"),
+        ("confined console tls", "digest app:pw", "-u"),
+        ("confined console tls certificate", "digest app:pw", "-urw"),
         ("console tls superuser", "digest super:pw", "-dourw"),
     ] {
         let visitor = visitor(facts, header).await;
@@ -162,12 +166,13 @@ async fn logs_name_only_verified_users() {
 }
 
 #[tokio::test]
-async fn a_confined_application_gets_no_snapshot() {
-    for (facts, header, may) in [
-        ("superuser", "digest app:pw", true),
-        ("superuser confined", "digest app:pw", false),
-        ("superuser confined", "digest super:pw", true),
+async fn a_refusal_names_the_line_to_add_and_no_hash() {
+    for (facts, header, line) in [
+        ("", "ip", "admin.operators=ip:192.0.2.7 "),
+        ("", "digest app:pw", "admin.operators=digest:app:HASH "),
+        ("certificate", "x509", "admin.operators=x509:CN=host "),
     ] {
-        assert_eq!(visitor(facts, header).await.check(Rights::Database).is_ok(), may, "{facts}, {header}");
+        let refusal = visitor(facts, header).await.check(Rights::Database).unwrap_err().text;
+        assert!(refusal.contains(line) && refusal.contains("admin.backup.allowAnonymous=true"), "{refusal}");
     }
 }
