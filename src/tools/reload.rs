@@ -1,5 +1,6 @@
 //! `zkd reload`: makes running servers read their configuration again.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::process::ExitCode;
 
@@ -89,7 +90,7 @@ pub fn run(args: &ReloadArgs) -> anyhow::Result<ExitCode> {
     if json {
         print_text(&json_document(&json!({ "dry_run": args.dry_run, "members": servers }))?);
     } else {
-        print_text(&(servers.iter().map(ServerReload::text).collect::<String>() + note_on_logins(&servers)));
+        print_text(&(servers.iter().map(ServerReload::text).collect::<String>() + &note_on_logins(&servers)));
     }
     let has = |state| servers.iter().any(|server| server.state == state);
     if servers.iter().all(|server| server.state == ReloadState::of_success(args.dry_run)) {
@@ -202,14 +203,21 @@ fn describe(SettingChange { key, old, new }: &SettingChange) -> String {
     }
 }
 
-/// A sentence for operators who have changed a password, perhaps to lock somebody out.
-fn note_on_logins(servers: &[ServerReload]) -> &'static str {
+/// A sentence for operators who have changed a secret, perhaps to lock somebody out.
+fn note_on_logins(servers: &[ServerReload]) -> String {
     let reloaded = servers.iter().filter(|server| server.state == ReloadState::Reloaded);
-    let mut applied = reloaded.filter_map(|server| server.report.as_ref()).flat_map(|report| &report.changes.applied);
+    let applied = reloaded.filter_map(|server| server.report.as_ref()).flat_map(|report| &report.changes.applied);
     let is_login = |key: &str| is_secret(key) || key.starts_with("JAAS ") || key.contains("superUser");
-    if applied.any(|change| change.old.is_some() && is_login(&change.key)) {
-        "Replaced logins of superusers and operators have lost their rights. Other clients stay logged in; to end a session, use zkd session close.\n"
-    } else {
-        ""
-    }
+    let note = |change: &SettingChange| match change.key.as_str() {
+        "sessionSecret" => Some(
+            "A session expires if its client reconnects with a password from a secret that sessionSecret no longer lists. \
+             `none` stands for Apache's passwords.\n",
+        ),
+        key if change.old.is_some() && is_login(key) => Some(
+            "Replaced logins of superusers and operators have lost their rights. Other clients stay logged in; to end a session, \
+             use zkd session close.\n",
+        ),
+        _ => None,
+    };
+    applied.filter_map(note).collect::<BTreeSet<_>>().into_iter().collect()
 }

@@ -63,17 +63,17 @@ fn a_backup_follows_the_log_while_clients_write() {
     let mut client = server.connect();
     let writer =
         thread::spawn(move || (0..500).for_each(|at| drop(client.create(&format!("/{at}"), "").expect("created"))));
-    // The first txn opens the session.
+    // The first txns store the session secret and open the session.
     let (mut last, mut txns) = (Zxid::ZERO, Vec::new());
-    while last < Zxid(501) {
+    while last < Zxid(502) {
         txns.extend(txns_in(&get(address, &format!("txn_log?after={last}&wait=60"))));
         last = txns[txns.len() - 1];
     }
     writer.join().expect("all written");
     assert!(txns.iter().map(|zxid| zxid.0).eq(1..=502));
 
-    let answer = get(address, "txn_log?after=0x1f5&wait=1");
-    assert_eq!((answer.status, answer.header("last_zxid")), (204, Some("0x1f5")));
+    let answer = get(address, "txn_log?after=0x1f6&wait=1");
+    assert_eq!((answer.status, answer.header("last_zxid")), (204, Some("0x1f6")));
 }
 
 #[test]
@@ -94,9 +94,9 @@ fn a_waiting_request_is_answered_with_the_next_txn() {
     let server = Server::standalone(OPEN_ADMIN_SERVER);
     let address = admin_address(&server);
     let mut client = server.connect();
-    let waiting = thread::spawn(move || get(address, "txn_log?after=0x1&wait=60"));
+    let waiting = thread::spawn(move || get(address, "txn_log?after=0x2&wait=60"));
     client.create("/a", "").expect("created");
-    assert_eq!(txns_in(&waiting.join().expect("answered")), [Zxid(2)]);
+    assert_eq!(txns_in(&waiting.join().expect("answered")), [Zxid(3)]);
 }
 
 #[test]

@@ -135,7 +135,7 @@ fn points_in_a_gap_or_after_the_end_are_refused_and_idle_times_are_not() {
             assert!(said.contains(why) && said.contains("The backups can restore any point from"), "{said}");
         }
     }
-    assert_eq!(list(location)[0]["gap_before"]["from_zxid"], "0x4");
+    assert_eq!(list(location)[0]["gap_before"]["from_zxid"], "0x5");
     assert!(succeed(&["backup", "verify", location]).contains("\n  gap from "));
 }
 

@@ -131,6 +131,24 @@ fn each_kind_of_address_works_with_tls_only() {
 }
 
 #[test]
+fn a_certificate_names_an_operator_even_if_clients_have_no_tls() {
+    let (ca, own) = (tls_file("ca.pem"), tls_file("server.pem"));
+    for (operator, is_named) in [("O=zkd,CN=server", true), ("O=zkd,CN=another", false)] {
+        let server = Server::standalone(&format!(
+            "{LOCALHOST_ADMIN_SERVER}admin.forceHttps=true\nadmin.needClientAuth=true\nadmin.operators=x509:{operator}\n\
+             ssl.quorum.keyStore.location={own}\nssl.quorum.trustStore.location={ca}\n"
+        ));
+        let backup = format!("backup {} --server https://{}", beside(&server, "backups"), admin_address(&server));
+        let result = run(&backup, &[("ZKD_CACERT", &*ca), ("ZKD_CERT", &*own)]);
+        if is_named {
+            printed(result);
+        } else {
+            refused(&result, "admin.operators=x509:O=zkd,CN=server");
+        }
+    }
+}
+
+#[test]
 fn logins_have_both_syntaxes_and_the_earlier_variable_of_backup() {
     let (ca, own) = (tls_file("ca.pem"), tls_file("server.pem"));
     let server = Server::standalone(&format!(

@@ -89,6 +89,14 @@ fn the_generated_secret_is_removed_or_replaced_without_losing_a_session() {
 }
 
 #[test]
+fn access_tells_before_the_first_session_what_will_apply() {
+    for (setting, answer) in [("", "No"), ("sessionSecret=none\n", "Yes")] {
+        let server = Server::standalone(&format!("{ADMIN_SERVER}{setting}"));
+        assert!(run(&server, "access").contains(&format!("the session of another? {answer}.")), "{setting}");
+    }
+}
+
+#[test]
 fn status_names_a_member_at_which_sessions_would_expire() {
     let mut ensemble = Ensemble::start(3, "");
     ensemble[Sid(1)].connect().create("/used", "").unwrap();

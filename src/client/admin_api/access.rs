@@ -137,15 +137,26 @@ pub struct AccessList {
     /// Only in one member's list, from 0.6.0 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub openings: Option<Vec<Opening>>,
+    /// The same for [`AccessQuestion::Resume`], which 0.6.0 neither answers nor can read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session_openings: Option<Vec<Opening>>,
     pub entries: Vec<AccessEntry>,
 }
 
 impl AccessList {
+    /// The openings that answer a question, if this member knows it.
+    fn told(&self, question: AccessQuestion) -> Option<&[Opening]> {
+        if question == AccessQuestion::Resume { self.session_openings.as_deref() } else { self.openings.as_deref() }
+    }
+
     /// Makes one sorted list of those of all members. Each has its ID, and its list if it has responded.
     pub fn merge(members: Vec<(Option<i64>, Option<Self>)>) -> Self {
-        let openings: Vec<_> =
-            members.iter().map(|(id, list)| (*id, list.as_ref().and_then(|list| list.openings.as_deref()))).collect();
-        let answers = AccessQuestion::ALL.map(|question| AccessAnswer::new(question, &openings)).into();
+        let answer = |question| {
+            let told: Vec<_> =
+                members.iter().map(|(id, list)| (*id, list.as_ref().and_then(|list| list.told(question)))).collect();
+            AccessAnswer::new(question, &told)
+        };
+        let answers = AccessQuestion::ALL.map(answer).into();
         let lists = members.into_iter().filter_map(|(_, list)| list);
         let mut all = BTreeMap::<_, AccessEntry>::new();
         for entry in lists.flat_map(|list| list.entries) {
@@ -159,13 +170,23 @@ impl AccessList {
                 None => drop(all.insert(key, entry)),
             }
         }
-        Self { answers, openings: None, entries: all.into_values().collect() }
+        Self { answers, openings: None, session_openings: None, entries: all.into_values().collect() }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_with_an_earlier_release_leaves_the_takeover_of_sessions_unknown() {
+        let list = |text| Some(serde_json::from_str(text).expect("a list"));
+        let new = list(r#"{"openings": [], "session_openings": [], "entries": []}"#);
+        let merged = AccessList::merge(vec![(Some(1), new), (Some(2), list(r#"{"openings": [], "entries": []}"#))]);
+        for answer in merged.answers {
+            assert_eq!(answer.is_yes, (answer.question != AccessQuestion::Resume).then_some(false), "{}", answer.text);
+        }
+    }
 
     #[test]
     fn one_open_member_makes_a_yes_and_only_all_closed_ones_make_a_no() {

@@ -81,7 +81,7 @@ pub(super) fn member_info(view: &ServerView, reader: &PathReader) -> MemberInfo 
     let lacks_inodes = *view.metrics.disk_space.last_inodes.lock() == Some(0);
     let sharing = view.metrics.settings.health.lock().clone();
     let auth = Arc::clone(view.database.read().auth());
-    let uses_generated_secret = view.database.read().session_passwords().uses_generated_secret();
+    let uses_generated_secret = Some(view.database.read().session_passwords().uses_generated_secret());
     // A set, because several ports often have the same certificate.
     let certificates: BTreeSet<_> =
         view.certificates.iter().flat_map(|tls| tls.outgoing_certificates(auth.x509_identity)).collect();

@@ -106,7 +106,11 @@ fn row(member: &Member) -> [String; 10] {
     [
         id,
         member.address.clone(),
-        info.role.name().to_owned(),
+        if member.is_foreign && member.serves() {
+            format!("foreign {}", info.role.name())
+        } else {
+            info.role.name().to_owned()
+        },
         member.behind.map_or_else(none, |behind| behind.to_string()),
         info.clients.to_string(),
         format!("{:.1} ms", info.latency_ms),

@@ -106,7 +106,7 @@ impl TopSample {
     }
 
     fn member_row(&self, member: &Member) -> TopRow {
-        let (info, document) = (member.info.as_ref(), self.document(member));
+        let (info, document) = (member.info.as_ref().filter(|_| !member.is_foreign), self.document(member));
         let fields = [
             ("id", json!(member.id)),
             ("address", json!(member.address)),

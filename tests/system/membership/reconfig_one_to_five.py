@@ -38,6 +38,7 @@ from support.ports import reserve_port
 from support.program import argument_parser
 from support.reconfig_ensemble import (ReconfigEnsemble, ReconfigMember, dynamic_file, dynamic_file_in_use,
                                        keeping_config)
+from support.servers import APACHES_PASSWORDS
 from support.waiting import wait_until
 
 CLIENTS = 4
@@ -94,7 +95,9 @@ class Growth:
         self.args, self.names, self.rng = args, names, random.Random(args.seed)
         # Which of two servers connects to the other depends on their numbers.
         numbers = self.rng.sample(range(1, 6), 5)
-        servers = [Joiner(number, keeping_config(kinds[name.rstrip("*")]), SETTINGS)
+        # zkd can found the database before an Apache server joins, which knows no generated secret.
+        settings = {**SETTINGS, **APACHES_PASSWORDS} if "a3" in names else SETTINGS
+        servers = [Joiner(number, keeping_config(kinds[name.rstrip("*")]), settings)
                    for number, name in zip(numbers, names.split(","))]
         self.ensemble = GrowingEnsemble(servers)
         # The members that are in force, or that were just asked for.

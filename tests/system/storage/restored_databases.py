@@ -58,7 +58,8 @@ def check_ensemble(binary, source, tree, kinds):
 def main():
     binary = argument_parser(__doc__).parse_args().zkd
     for kind in (zkd(binary), servers.Apache39):
-        with kind(extra={**SETTINGS, "snapCount": "100"}) as server:
+        # The writer's session goes on at Apache servers.
+        with kind(extra={**SETTINGS, **servers.APACHES_PASSWORDS, "snapCount": "100"}) as server:
             writer = Client(server.port)
             write_everything(writer, "/data")
             tree = read_tree(server.port)

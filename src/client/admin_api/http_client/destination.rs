@@ -5,6 +5,7 @@
 
 use std::io;
 
+use hyper::StatusCode;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 use zkd_io::sockets::local_peer::{listens_at, root_or_own_user};
@@ -59,7 +60,13 @@ pub(super) async fn socket_for_login(connector: &Connector, url: &AdminUrl) -> R
         }
         // The user has named an Apache server, or a proxy that passes only some commands on.
         (_, None) => return Ok(None),
-        (Err(error @ AdminError::Connection { .. }), Some(_)) => return Err(error),
+        // The port may refuse the caller's certificate.
+        (
+            Err(error @ (AdminError::Connection { .. } | AdminError::Refused { status: StatusCode::FORBIDDEN, .. })),
+            Some(_),
+        ) => {
+            return Err(error);
+        }
         (_, Some(expected)) => {
             let route = &expected.route;
             return Err(failure(

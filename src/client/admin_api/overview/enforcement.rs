@@ -40,14 +40,14 @@ pub(super) fn silent_gaps(members: &[Member]) -> Vec<Finding> {
 pub(super) fn session_gaps(members: &[Member]) -> Vec<Finding> {
     let serving =
         || members.iter().filter_map(|member| Some((member, member.info.as_ref().filter(|info| info.serves)?)));
+    let uses_it = |info: &MemberInfo| info.uses_generated_secret == Some(true);
     // A member that answered before the database was founded has not seen the secret yet.
-    let Some(since) = serving().filter(|(_, info)| info.uses_generated_secret).map(|(_, info)| info.zxid()).min()
-    else {
+    let Some(since) = serving().filter(|(_, info)| uses_it(info)).map(|(_, info)| info.zxid()).min() else {
         return Vec::new();
     };
     let text = "does not use the session secret that zkd has generated for this database, so sessions expire when they move to it or \
                 from it. If it runs Apache ZooKeeper or zkd 0.6.0, set sessionSecret=none on the other members";
-    let lacking = serving().filter(|(_, info)| !info.uses_generated_secret && info.zxid() >= since);
+    let lacking = serving().filter(|(_, info)| !uses_it(info) && info.zxid() >= since);
     lacking.map(|(member, _)| Finding::of_member(member, Subject::Other, Severity::Warning, text)).collect()
 }
 

@@ -226,10 +226,10 @@ pub struct MemberInfo {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "typescript", ts(skip))]
     pub protections: Option<BTreeSet<String>>,
-    /// Whether the passwords of its sessions come from the database's generated secret.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    /// Whether the passwords of its sessions come from the database's generated secret. 0.6.0 knows none, and does not say.
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "typescript", ts(skip))]
-    pub uses_generated_secret: bool,
+    pub uses_generated_secret: Option<bool>,
     /// Those of its `warnings` that concern the shared settings.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "typescript", ts(skip))]

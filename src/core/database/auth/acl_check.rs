@@ -46,7 +46,12 @@ impl AuthConfig {
         // An operator is matched like an ACL entry, so `ip` operators can be networks.
         self.operators.iter().any(|Identity { scheme, id }| {
             let entry = Acl { perms: Perms::ALL, scheme: Some(scheme.as_ref().into()), id: Some(id.as_ref().into()) };
-            self.matches(&entry, identity)
+            // The admin port checks certificates even where no client port does.
+            if &**scheme == X509 {
+                *scheme == identity.scheme && *id == identity.id
+            } else {
+                self.matches(&entry, identity)
+            }
         })
     }
 

@@ -123,9 +123,8 @@ impl AuthConfig {
     #[must_use]
     pub fn user<'i>(&self, identity: &'i Identity) -> &'i str {
         match &*identity.scheme {
-            IP => &identity.id,
+            IP | X509 => &identity.id,
             DIGEST if self.digest_enabled => digest::user_of(&identity.id),
-            X509 if self.x509_enabled => &identity.id,
             SASL if self.sasl.provider => &identity.id,
             _ => "",
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
-use zkd_client::admin_api::overview::Member;
+use zkd_client::admin_api::overview::{Member, MemberInfo};
 use zkd_client::admin_api::{
     GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, SettingList, SettingsChanged, ShownSetting,
     UnsetSetting,
@@ -105,6 +105,7 @@ pub(super) async fn set_checked(
             lockouts.join(" ")
         )));
     }
+    check_default_secret(call, key, &value.text).await?;
     let objections = without_setting(call, key, Zxid::ZERO).await;
     if !objections.is_empty() && !force {
         return Err(ApiError::refused(format!(
@@ -207,13 +208,29 @@ pub(in super::super) async fn unset(call: &ActionCall, request: UnsetSetting) ->
     }
 }
 
+/// 0.6.0 takes shared settings with `default` in `sessionSecret` for damaged ones, so not even `--force` writes that.
+async fn check_default_secret(call: &ActionCall, key: &str, value: &str) -> ApiResult<()> {
+    if key != "sessionSecret" || !SessionSecret::list(value).contains(&SessionSecret::Default) {
+        return Ok(());
+    }
+    let is_older = |info: &MemberInfo| info.shared_settings.is_some() && info.uses_generated_secret.is_none();
+    match call.overview().await.members.iter().find(|member| member.info.as_ref().is_some_and(is_older)) {
+        None => Ok(()),
+        Some(member) => Err(ApiError::refused(format!(
+            "nothing was changed, because `default` needs a newer release on every member. {} has an older one. Upgrade it \
+             first, or write `none` for Apache's passwords",
+            member.name()
+        ))),
+    }
+}
+
 /// The harm of a dropped secret would show only when clients reconnect.
 fn keep_session_secrets(call: &ActionCall, key: &str, new: Option<&str>) -> ApiResult<()> {
     if key != "sessionSecret" {
         return Ok(());
     }
     let (listed, database) = (new.map(SessionSecret::list).unwrap_or_default(), call.view.database.read());
-    if SessionPasswords::new(&listed, database.tree()).includes(database.session_passwords()) {
+    if database.is_new() || SessionPasswords::new(&listed, database.tree()).includes(database.session_passwords()) {
         return Ok(());
     }
     Err(ApiError::refused(

@@ -48,7 +48,7 @@ pub struct AdminServer {
 
 impl AdminServer {
     /// Opens the port. `tls_mode` says whether it accepts HTTP, HTTPS or both. `clients` is the TLS configuration of the client
-    /// port: a certificate that is trusted there authenticates a caller here.
+    /// port, or what stands in for it: a certificate that it trusts authenticates a caller.
     ///
     /// # Errors
     /// The port cannot be opened.

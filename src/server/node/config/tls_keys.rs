@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use zkd_core::config::TlsConfig;
+use zkd_core::config::{ClientAuth, TlsConfig, TlsSettings};
 use zkd_core::metrics::Warning;
 use zkd_io::security::tls::{PeerDemands, QuorumTls, Tls, TlsError};
 use zkd_io::security::watched_files::reload_regularly;
@@ -21,13 +21,15 @@ pub(crate) struct TlsKeys {
     pub(crate) clients: Option<Arc<Tls>>,
     servers: Option<Arc<Tls>>,
     pub(crate) admin: Option<Arc<Tls>>,
+    /// Stands in for `clients` at the admin port. The keys of that port check no revocation, as in Apache.
+    admin_callers: Option<Arc<Tls>>,
     pub(crate) metrics: Option<Arc<Tls>>,
 }
 
 impl TlsKeys {
     pub(crate) fn load(settings: &ServerSettings) -> Result<Self, TlsError> {
         let config = &settings.config.tls;
-        let mut keys = Self { clients: None, servers: None, admin: None, metrics: None };
+        let mut keys = Self { clients: None, servers: None, admin: None, admin_callers: None, metrics: None };
         if config.serves_clients() {
             keys.clients = Some(Arc::new(Tls::for_clients(&config.client)?));
         }
@@ -38,13 +40,24 @@ impl TlsKeys {
         if admin.has_tls() {
             keys.admin = Some(Arc::new(Tls::for_admin(&config.quorum_settings, admin.needs_certificates)?));
         }
+        if admin.has_tls() && admin.needs_certificates && keys.clients.is_none() {
+            // `admin.operators` names a certificate as an ACL does.
+            let (client_identity, client_auth) = (config.client.client_identity, ClientAuth::Need);
+            let stores = TlsSettings { client_identity, client_auth, ..config.quorum_settings.clone() };
+            keys.admin_callers = Some(Arc::new(Tls::for_clients(&stores)?));
+        }
         if let Some(https) = settings.config.prometheus.https() {
             keys.metrics = Some(Arc::new(Tls::for_metrics(&https)?));
         }
         Ok(keys)
     }
 
-    /// All keys that are in use.
+    /// What decides whether a certificate names a caller of the admin port.
+    pub(crate) fn for_admin_callers(&self) -> Option<Arc<Tls>> {
+        self.clients.clone().or_else(|| self.admin_callers.clone())
+    }
+
+    /// All keys that a port presents.
     pub(crate) fn all(&self) -> Vec<Arc<Tls>> {
         [&self.clients, &self.servers, &self.admin, &self.metrics].into_iter().flatten().cloned().collect()
     }
@@ -65,7 +78,8 @@ impl TlsKeys {
     /// Starts the thread that warns of an expiry and reloads changed files. For clients and servers a setting enables the reload; the
     /// key store for metrics is always reloaded, as Apache does.
     pub(crate) fn watch(self, settings: &ServerSettings) -> io::Result<()> {
-        let all = self.all();
+        let mut all = self.all();
+        all.extend(self.admin_callers.clone());
         if all.is_empty() {
             return Ok(());
         }
@@ -78,6 +92,7 @@ impl TlsKeys {
         if config.quorum_reload {
             reloadable.push(self.servers);
             reloadable.push(self.admin);
+            reloadable.push(self.admin_callers);
         }
         reloadable.push(self.metrics);
         let reloaded = reloadable.into_iter().flatten().collect();

@@ -91,7 +91,7 @@ fn open_admin(settings: &ServerSettings, tls_keys: &TlsKeys) -> Result<Option<Ad
         Some(tls) if config.force_https => TlsMode::Secure(Arc::clone(tls)),
         Some(tls) => TlsMode::Either(Arc::clone(tls)),
     };
-    let server =
-        AdminServer::open(config.clone(), settings.config.snapshot_last_zxid, tls_mode, tls_keys.clients.clone())?;
+    let callers = tls_keys.for_admin_callers();
+    let server = AdminServer::open(config.clone(), settings.config.snapshot_last_zxid, tls_mode, callers)?;
     Ok(Some(server))
 }

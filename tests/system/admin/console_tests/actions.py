@@ -106,7 +106,8 @@ def everything_works_with_tls_only(consoles: Consoles, plain: Ensemble) -> None:
     """Only the admin server of the third member has no TLS."""
     with tempfile.TemporaryDirectory() as directory:
         certificates = MemberCertificates(Authority(directory))
-        ensemble = make_ensemble(plain[1].server.binary, {"admin.forceHttps": "true"}, certificates)
+        rule = "path=/alice report for digest:" + digest_id(*ALICE)
+        ensemble = make_ensemble(plain[1].server.binary, {"admin.forceHttps": "true", "appRule.alice": rule}, certificates)
         ensemble[3].server.extra["admin.forceHttps"] = "false"
         for member in ensemble:
             settings = member.server.config() | certificates.settings(member.number, "ssl.") | {"secureClientPort": str(member.port)}
@@ -119,7 +120,7 @@ def everything_works_with_tls_only(consoles: Consoles, plain: Ensemble) -> None:
             # On the first page, the warnings about the certificates take three of the six lines.
             console.go("/events")
             expect(console.page.locator("#events")).to_contain_text("became the leader")
-            # An invented login is no way around the client certificates.
+            # An application's login is no way around the client certificates.
             console.go("/data/zookeeper")
             expect(console.main).to_contain_text("accepts clients only over TLS")
             assert console.page.evaluate("fetch('console/znode?path=/').then((response) => response.status)") == 403

@@ -36,7 +36,8 @@ pub(in super::super) async fn list(call: &ActionCall, _: ListAccess) -> ApiResul
     for entry in &mut entries {
         entry.servers.extend(view.info.my_id.map(|me| me.0));
     }
-    Ok(AccessList { answers: Vec::new(), openings: Some(openings::of_member(view).await), entries })
+    let (openings, session_openings) = (Some(openings::of_member(view).await), Some(openings::of_sessions(view)));
+    Ok(AccessList { answers: Vec::new(), openings, session_openings, entries })
 }
 
 fn time(seconds: i64) -> String {

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use zkd_client::admin_api::access::{AccessQuestion, Opening};
-use zkd_core::config::{ClientAuth, Config, HostPort, is_loopback};
+use zkd_core::config::{ClientAuth, Config, HostPort, SessionSecret, is_loopback};
 use zkd_core::database::auth::Identity;
 use zkd_core::database::tree::ZnodeRef;
 use zkd_core::wire::proto::Perms;
@@ -36,9 +36,6 @@ pub(super) async fn of_member(view: &ServerView) -> Vec<Opening> {
         let reason = "accepts any server at the quorum and election ports; only a firewall protects them";
         add(AccessQuestion::Write, reason.to_owned());
         add(AccessQuestion::Download, reason.to_owned());
-    }
-    if let Some(reason) = why_passwords_are_known(view) {
-        add(AccessQuestion::Resume, reason.to_owned());
     }
     if let Some(warning) = non_members(view) {
         add(AccessQuestion::Follow, warning.text(|_| false));
@@ -88,10 +85,17 @@ async fn at_admin_port(view: &ServerView, config: &Config) -> Vec<Opening> {
     reasons.into_iter().filter_map(|(question, reason)| Some(Opening { question, reason: reason? })).collect()
 }
 
-fn why_passwords_are_known(view: &ServerView) -> Option<&'static str> {
+pub(super) fn of_sessions(view: &ServerView) -> Vec<Opening> {
     let reason = "accepts Apache's session passwords, which anybody can compute from a session's ID; to change that, introduce a \
                   sessionSecret";
-    view.database.read().session_passwords().accepts_apaches().then_some(reason)
+    let database = view.database.read();
+    // A new database gets its secret before its first session.
+    let is_open = if database.is_new() {
+        database.auth().confinement.config.session_secrets.contains(&SessionSecret::None)
+    } else {
+        database.session_passwords().accepts_apaches()
+    };
+    is_open.then(|| Opening { question: AccessQuestion::Resume, reason: reason.to_owned() }).into_iter().collect()
 }
 
 fn why_clients_need_no_login(view: &ServerView, config: &Config) -> Option<String> {

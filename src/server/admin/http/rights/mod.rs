@@ -242,11 +242,17 @@ fn how_to_admit(auth: &AuthConfig, proven: &[Identity], ip: IpAddr) -> String {
     let (entry, caveat) = match proven.iter().find(|one| ["digest", "x509"].contains(&&*one.scheme)) {
         Some(one) if &*one.scheme == "digest" => (format!("digest:{:.200}:HASH", auth.user(one)), ""),
         Some(one) => (format!("x509:{}", one.id), ""),
-        None => (format!("ip:{ip}"), ", which admits everybody at that address"),
+        None => (format!("ip:{ip}"), ". That admits everybody at that address, and all clients of a proxy there"),
+    };
+    // A second line would replace the first.
+    let how = if auth.operators.is_empty() {
+        format!("add admin.operators={entry} to the configuration")
+    } else {
+        format!("extend the list that is in force: admin.operators={entry},OTHERS")
     };
     format!(
         "Not authorized: this needs an operator, such as the superuser, or a zkd command that root or the server's user runs on \
-         its host. To make this caller one, add admin.operators={entry} to the configuration{caveat}"
+         its host. To make this caller one, {how}{caveat}"
     )
 }
 
