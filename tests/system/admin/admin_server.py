@@ -71,8 +71,8 @@ LEARNER_METRICS = ("learner_handler_qp_size", "learner_handler_qp_time_ms", "ack
 # Apache 3.9 does not have these commands: the first is from its development branch, the others are zkd's own.
 NEWER_COMMANDS = ("shed_connections", "backup_completed", "connected_sessions", "drain", "history", "info", "leader_move", "member_add",
                   "member_remove", "member_replace", "members", "rebalance", "reload", "resume", "session", "session_close", "sessions",
-                  "snapshot_file", "top", "trace", "txn_log", "config_adopt", "config_get", "config_list", "config_password", "config_set", "config_unset",
-                  "access_list", "app_add", "app_list", "app_remove")
+                  "snapshot_file", "top", "trace", "txn_log", "console_link", "config_adopt", "config_get", "config_list", "config_password",
+                  "config_set", "config_unset", "access_list", "app_add", "app_list", "app_remove")
 # These reset what the others show, so they come last.
 RESET_COMMANDS = ("crst", "connection_stat_reset", "srst", "stat_reset")
 
@@ -109,7 +109,8 @@ class Answer:
 
     def comparable(self):
         """(status, content type, text without what is different on each server)."""
-        text = self.body.decode()
+        # zkd goes on to say how the caller could be admitted.
+        text = re.sub(r'"Not authorized: [^"]*"', '"Not authorized"', self.body.decode())
         for key in OWN_KEYS:
             text = re.sub(r'("%s" : )("[^"]*"|[^,\n]*)' % key, r"\1*", text)
         return self.status, self.headers.get("content-type"), LARGE_NUMBER.sub("#", text)
@@ -230,7 +231,8 @@ def check_commands(*both):
     for command in RESET_COMMANDS:
         assert_same_on_both(command, both, lambda server: run_command(server, command).comparable())
     with open(os.path.join(ours.work, "zoo.cfg")) as config:
-        assert_same("icfg and zoo.cfg", run_command(ours, "icfg").json()["initial_configuration"], config.read())
+        assert_same("icfg and zoo.cfg", run_command(ours, "icfg").json()["initial_configuration"],
+                    config.read().replace("sessionSecret=none", "sessionSecret=(hidden)"))
 
 
 def check_methods(*both):

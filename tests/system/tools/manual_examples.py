@@ -34,6 +34,7 @@ ADDRESS_LINE = re.compile(r"^127\.0\.0\.1:\d+\n", re.M)
 NOT_RUN = {
     "backup.md: Run it as a service": "needs systemd; deployment/packages.py enables that service",
     "backup-storage.md: Back up to object storage": "needs an AWS account; storage/backup_bucket.py uses a local S3 server",
+    "connecting.md: Through a tunnel or a published port": "needs sshd; see tests/process/tunnels.rs",
     "containers.md: Build the image": "needs Docker; deployment/compose.py loads the images into Podman",
     "containers.md: Check before you change the image": "needs Docker",
     "guarantees.md: Check them yourself": "takes more than 20 minutes; scripts/test-peers runs one minute of guarantees/check.py",
@@ -128,6 +129,7 @@ def operations(record: Record, lab: Lab) -> None:
     start_with_init(record, lab)
     reader = Reader(record, lab["desk"])
     reader.run("connecting.md: Set the variables")
+    reader.run("console.md: Log in")
     reader.sh("zkd leader move 3")
     reader.run("operations.md: Move the leader")
     reader.sh("zkd leader move 2")
@@ -318,8 +320,8 @@ def clients_and_limits(record: Record, lab: Lab) -> None:
     for heading in ("What to do at the limit", "What to do at the limit (2)", "What to do at the limit (3)", "Quotas", "Rate limits",
                     "Watches"):
         reader.run("overload.md: " + heading)
-    reader.run("confinement.md: Introduce or change the session secret")
-    reader.run("confinement.md: Introduce or change the session secret (2)")
+    reader.run("security.md: Introduce or change the session secret")
+    reader.run("security.md: Introduce or change the session secret (2)")
 
 
 def membership(record: Record, lab: Lab) -> None:
