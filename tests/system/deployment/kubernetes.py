@@ -100,9 +100,10 @@ class Ensemble(Release):
 
     def follow_notes(self):
         """The commands that Helm has printed must work."""
-        status, shell = re.findall(r"exec .* -- (.*)", self.notes)
+        status, shell, console = re.findall(r"exec .* -- (.*)", self.notes)
         self.expect_output(status.replace("60", "0"), "follower" if len(self.ready_pods()) > 1 else "leader")
         self.expect_output(shell + " ls /", "zookeeper]")
+        self.expect_output(console, "token=")
 
     def expect_output(self, command, expected):
         """On a busy machine a member may answer too late, so the command is repeated."""

@@ -16,6 +16,7 @@ from support.ensemble import Ensemble, Member, apache39, zkd
 from support.ports import reserve_port
 from support.program import argument_parser
 from support.request_bodies import check_body, read_body
+from support.servers import APACHES_PASSWORDS
 from support.waiting import wait_until
 
 TICK_MS = 500
@@ -44,8 +45,8 @@ class EnsembleWithAddresses(Ensemble):
 
 
 def check(participant, observers):
-    """Three participants of one kind, and observers of these kinds."""
-    settings = {"tickTime": str(TICK_MS), "observerMasterPort": str(reserve_port())}
+    """Three participants of one kind, and observers of these kinds. Sessions move to an Apache observer, which the leader may not see."""
+    settings = {"tickTime": str(TICK_MS), "observerMasterPort": str(reserve_port()), **APACHES_PASSWORDS}
     kinds = [participant] * 3 + observers
     with EnsembleWithAddresses(kinds, extra=settings, observers=len(observers)) as ensemble:
         leader = ensemble.wait_for_roles()

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use bytes::Bytes;
 use zkd_core::wire::ids::{Epoch, SessionId, Zxid};
 use zkd_core::wire::proto::OpCode;
-use zkd_core::wire::txn::LogEntry;
+use zkd_core::wire::txn::{LogEntry, Txn};
 
 /// All txns that any log ever had, and the txn before each.
 pub(crate) struct Lineage {
@@ -16,8 +16,8 @@ pub(crate) struct Lineage {
     /// The last txn before each epoch.
     bases: BTreeMap<Epoch, Zxid>,
     /// Empty servers beside a standalone one may elect each other before they hear of its data. A hand-over among them logs a txn
-    /// that changes nothing. A history that has only such txns is still empty, and D4 discards it. `None` without a standalone
-    /// server.
+    /// that changes nothing, and with local sessions their leader stores a secret. A history that has only such txns is still empty,
+    /// and D4 discards it. `None` without a standalone server.
     blank: Option<HashSet<Zxid>>,
     /// The first txns of epochs whose zxids have named a snapshot before they were applied. Such a txn must change nothing, so a
     /// history is the same with and without it.
@@ -124,7 +124,8 @@ impl Lineage {
                 assert!(leads, "[integrity] {name} has {zxid}, which its leader has not");
                 self.bodies.insert(zxid, body.clone());
                 self.check_anticipated(zxid);
-                if self.blank.is_some() && changes_nothing(body) && self.before(zxid) == Zxid::ZERO {
+                let is_unseen = || changes_nothing(body) || zxid.epoch() > 0 && stores_secret(body);
+                if self.blank.is_some() && is_unseen() && self.before(zxid) == Zxid::ZERO {
                     self.blank.get_or_insert_default().insert(zxid);
                 }
             }
@@ -148,4 +149,9 @@ impl Lineage {
 fn changes_nothing(body: &Bytes) -> bool {
     let header = LogEntry::decode(body).expect("a txn that was proposed").header;
     header.op == OpCode::ERROR && header.session == SessionId::NONE
+}
+
+fn stores_secret(body: &Bytes) -> bool {
+    LogEntry::decode(body)
+        .is_ok_and(|entry| entry.header.session == SessionId::NONE && matches!(entry.txn, Txn::Multi(_)))
 }

@@ -21,6 +21,7 @@ use std::collections::BTreeSet;
 
 use zkd_core::database::pipeline::Database;
 use zkd_core::database::storage::epochs::{EpochFile, Epochs};
+use zkd_core::database::tree::SecretZnode;
 use zkd_core::replication::peer::{Input, Mode, RoleStatus};
 use zkd_core::replication::zab::{Ensemble, LoggedTxn, Packet, Recipient};
 use zkd_core::wire::ids::{Epoch, LinkId, SessionId, Zxid};
@@ -368,7 +369,9 @@ impl Invariants {
             return self.states.forget(node);
         };
         let applied = self.lineage.canonical(database.last_zxid());
-        self.states.at(node, applied, database);
+        // An empty history can have a secret, and so a digest of its own.
+        let has_only_secret = applied == Zxid::ZERO && SecretZnode::secret_in(database.tree()).is_some();
+        self.states.at(node, if has_only_secret { database.last_zxid() } else { applied }, database);
         if self.role_status[node].serves && self.role_status[node].mode != Mode::ReadOnly {
             assert!(
                 self.lineage.holds(self.agreement.committed, applied),
