@@ -18,8 +18,9 @@ fn run(server: &Server, words: &str) -> String {
 fn move_to(client: &mut Client, server: &Server) {
     eventually("the session moves", || match client.reconnect(server.client_address()) {
         Err(ErrorCode::CONNECTION_LOSS) => None,
-        outcome => Some(outcome.expect("the password is accepted")),
-    });
+        outcome => Some(outcome),
+    })
+    .expect("the password is accepted");
 }
 
 #[test]

@@ -45,7 +45,8 @@ class EnsembleWithAddresses(Ensemble):
 
 
 def check(participant, observers):
-    """Three participants of one kind, and observers of these kinds. Sessions move to an Apache observer, which the leader may not see."""
+    """Three participants of one kind, and observers of these kinds."""
+    # Sessions move to an Apache observer, which the leader does not see behind its master.
     settings = {"tickTime": str(TICK_MS), "observerMasterPort": str(reserve_port()), **APACHES_PASSWORDS}
     kinds = [participant] * 3 + observers
     with EnsembleWithAddresses(kinds, extra=settings, observers=len(observers)) as ensemble:

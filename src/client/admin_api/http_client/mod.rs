@@ -183,7 +183,7 @@ impl Connector {
 
     /// Whether the caller has no credentials for this server. A certificate is of no use without HTTPS.
     fn uses_host_socket(&self, url: &AdminUrl) -> bool {
-        !self.has_password() && !(self.has_users_certificate && url.secure)
+        !(self.has_password() || self.has_users_certificate && url.secure)
     }
 
     /// Sends a request with the login. `command` may have a query. Waits at most `time_limit` for the head of the response.
