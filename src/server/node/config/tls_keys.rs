@@ -42,7 +42,8 @@ impl TlsKeys {
         }
         if admin.has_tls() && admin.needs_certificates && keys.clients.is_none() {
             // `admin.operators` names a certificate as an ACL does.
-            let (client_identity, client_auth) = (config.client.client_identity, ClientAuth::Need);
+            let client_identity = config.client.client_identity;
+            let client_auth = ClientAuth::Need;
             let stores = TlsSettings { client_identity, client_auth, ..config.quorum_settings.clone() };
             keys.admin_callers = Some(Arc::new(Tls::for_clients(&stores)?));
         }
