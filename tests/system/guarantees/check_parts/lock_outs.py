@@ -29,6 +29,7 @@ class LockOuts:
         self.operator.run("app", "add", "orders", "--path", PATH, "--identity", f"digest:{digest_id(LOGIN)}")
 
     def lock_out(self, note: Callable[[str], object]) -> None:
+        note("the removal of the application begins")
         self.operator.run("app", "remove", "orders")
         note("the application is removed")
         # This is the change that `zkd cert revoke` makes. That command needs a directory from `zkd init`.

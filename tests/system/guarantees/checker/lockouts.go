@@ -13,7 +13,14 @@ const (
 	applicationPath, applicationLogin = "/orders", "orders:secret"
 	certifiedPath                     = "/certified"
 	removedNote, revokedNote          = "the application is removed", "the certificate is revoked"
+	removalBeginsNote                 = "the removal of the application begins"
 )
+
+// mayBeClosedByRemoval is true if a session has ended at a time when `zkd app remove` closes it on purpose.
+func mayBeClosedByRemoval(h *History, s *session) bool {
+	removal := h.note(removalBeginsNote)
+	return removal != nil && s.records[0].role() == roleApplication && s.expiredAt >= removal.Call
+}
 
 func hireLockOuts(t *team) {
 	t.hireAtEachServer(roleApplication, func(c *Client) {

@@ -161,7 +161,7 @@ func checkLiveSession(h *History, v *Verdict) {
 		if s.records[len(s.records)-1].Call-s.records[0].Call > s.timeout {
 			v.Cases++
 		}
-		if s.expiredAt == 0 {
+		if s.expiredAt == 0 || mayBeClosedByRemoval(h, s) {
 			continue
 		}
 		// By this time a server that works has read a request, and has told the leader.
