@@ -7,6 +7,7 @@ pub mod backoff;
 pub mod config;
 pub mod database;
 pub mod events;
+pub mod files;
 pub mod metrics;
 pub mod operations;
 pub mod replication;

@@ -5,7 +5,7 @@ use std::fs;
 use zkd_core::database::auth::digest_id;
 use zkd_core::database::pipeline::Database;
 use zkd_core::database::tree::{SettingsZnode, Tree, TreeOptions};
-use zkd_core::operations::new_database::write_new_database;
+use zkd_core::files::new_database::NewDatabase;
 use zkd_core::wire::ids::{SessionId, Sid, Zxid};
 use zkd_core::wire::proto::{AclBytes, ErrorCode, OPEN_ACL, OpCode, READ_ACL};
 use zkd_core::wire::txn::{CreateKind, CreateTxn, SetAclTxn, Txn, TxnHeader};
@@ -59,14 +59,10 @@ pub(crate) fn with_stored(text: &str, is_opened: bool) -> Server {
     let (mut server, mut database) =
         (Server::new(&lines()), Database::new(tree, [].into(), Zxid(1), Default::default()));
     let directories = Directories { data_dir: server.data_dir(), data_log_dir: server.data_dir(), autocreate: true };
-    write_new_database(
-        &RealDisk::open(&directories).unwrap(),
-        &mut database,
-        Zxid::new(1, 0),
-        Default::default(),
-        &mut |_| Ok(()),
-    )
-    .unwrap();
+    let (disk, new) =
+        (RealDisk::open(&directories).unwrap(), NewDatabase { zxid: Zxid::new(1, 0), ..Default::default() });
+    new.write(&disk, &mut database, &mut |_| Ok(())).unwrap().finish("before").unwrap();
+    drop(disk);
     server.launch();
     eventually("it answers", || server.mode());
     server

@@ -31,6 +31,7 @@ const CORE_LAYERS: &[&str] = &[
     "core::database::pipeline",
     "core::replication::zab",
     "core::replication::peer",
+    "core::files",
     "core::operations",
 ];
 

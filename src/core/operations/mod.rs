@@ -6,5 +6,4 @@ pub mod health;
 pub mod member_change;
 pub mod member_entry;
 pub mod member_steps;
-pub mod new_database;
 pub mod purge;

@@ -14,10 +14,10 @@ use zkd_core::database::storage::log_files::LogFile;
 use zkd_core::database::storage::snapshot_files::SnapshotFile;
 use zkd_core::database::storage::txn_log::LogOrigin;
 
+use super::VERSION_DIR;
 use super::directory::Directory;
 use super::file_stamp::{FileStamp, origin_of};
 use super::own_files::{create_file, create_subdirectory};
-use super::real_disk::VERSION_DIR;
 
 /// `dataDir/version-2` or `dataLogDir/version-2`.
 #[derive(Debug)]

@@ -11,8 +11,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use parking_lot::Mutex;
 use zkd_core::database::storage::{Dir, Disk};
 
+use super::VERSION_DIR;
 use super::live_log::{LiveLog, WrittenEnd};
-use super::real_disk::{Directories, OpenError, VERSION_DIR, is_same, names, refuse_mixed_up};
+use super::real_disk::{Directories, OpenError, is_same, names, refuse_mixed_up};
 
 /// Data directories that are only read.
 #[derive(Debug)]

@@ -6,18 +6,20 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustix::fs::OFlags;
 use zkd_core::database::storage::disk::is_unfinished_file;
 use zkd_core::database::storage::log_files::LogFile;
 use zkd_core::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
 use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::files::{DiskSpace, ServerDisk, VERSION_DIR};
 
 use super::atomic_file::{NewFile, replace};
 use super::data_directory::{DataDirectory, LockResult, OwnFiles, Writer, are_same, lock};
 use super::direct_io::PieceSize;
 use super::directory::Directory;
 use super::file_stamp::identity_of;
-use super::gradual_removal::remove_gradually;
-use super::own_files::{create_directory, open_unshared};
+use super::gradual_removal::{free_at_once, remove_gradually};
+use super::own_files::{create_directory, create_subdirectory, open_unshared};
 use super::read_ahead::PrefetchingReader;
 use super::snapshot_reserve::{SnapshotReserve, SpendingWriter};
 use super::volume::is_out_of_space;
@@ -309,6 +311,57 @@ impl Disk for RealDisk {
     }
 }
 
+impl ServerDisk for RealDisk {
+    fn subdirectory(&self, dir: Dir, name: &str) -> io::Result<Self> {
+        let root = self.dir(dir);
+        create_subdirectory(root, name)?;
+        // Root must not change the files to which a link of the server's user leads.
+        let files = root.subdirectory_with(name, OFlags::NOFOLLOW)?;
+        // A restore puts it in the place of `version-2`, and no server may start there before the restore has ended.
+        let is_locked = lock(&files) == LockResult::Locked;
+        let reserve = SnapshotReserve::new(files.clone());
+        let snapshots = Arc::new(DataDirectory::new(root.clone(), files)?);
+        Ok(Self { logs: Arc::clone(&snapshots), snapshots, reserve, is_locked })
+    }
+
+    fn remove_subdirectory(&self, dir: Dir, name: &str) -> io::Result<()> {
+        self.dir(dir).remove_subdirectory(name)
+    }
+
+    fn move_into(&self, dir: Dir, name: &str, other: &Self) -> io::Result<()> {
+        self.dir(dir).move_to(name, other.dir(dir))
+    }
+
+    fn link_into(&self, dir: Dir, name: &str, other: &Self) -> io::Result<()> {
+        self.dir(dir).link_into(name, other.dir(dir))
+    }
+
+    fn rename(&self, dir: Dir, from: &str, to: &str) -> io::Result<()> {
+        self.dir(dir).rename(from, to)
+    }
+
+    fn exchange(&self, dir: Dir, one: &str, other: &str) -> io::Result<()> {
+        crate::platform::exchange(&self.dir(dir).handle(), one, other)
+    }
+
+    fn has_one_directory(&self) -> io::Result<bool> {
+        are_same(&self.snapshots.root().subdirectory(VERSION_DIR)?, &self.logs.root().subdirectory(VERSION_DIR)?)
+    }
+
+    fn space(&self, dir: Dir) -> io::Result<DiskSpace> {
+        free_at_once();
+        self.dir(dir).space()
+    }
+
+    fn describe(&self, dir: Dir, name: &str) -> String {
+        self.dir(dir).describe(name)
+    }
+
+    fn replace_urgently(&self, name: &str, fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<u64> {
+        self.replace_snapshot(name, PieceSize::Large, fill)
+    }
+}
+
 fn ensure(dir: &Path, autocreate: bool) -> Result<(), OpenError> {
     if dir.is_dir() {
         return Ok(());
@@ -356,9 +409,6 @@ fn io_at(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> OpenError {
     let path = path.into();
     |source| OpenError::Io { path, source }
 }
-
-/// The directory in `dataDir` and `dataLogDir` that has the files.
-pub const VERSION_DIR: &str = "version-2";
 
 #[cfg(test)]
 mod tests {

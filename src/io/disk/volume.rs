@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 
+use zkd_core::files::DiskSpace;
+
 use super::directory::Directory;
 
 /// The most that is left free for small files, bytes.
@@ -62,24 +64,15 @@ impl Volume {
     }
 }
 
-/// The space of a volume as `df` shows it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct DiskSpace {
-    /// What every user can still write.
-    pub free_bytes: u64,
-    /// The size of the volume.
-    pub total_bytes: u64,
-}
-
-impl DiskSpace {
-    /// The space of the volume that holds `dir`.
+impl Directory {
+    /// The space of the volume that holds this directory.
     ///
     /// # Errors
     /// If the file system does not report it.
-    pub fn of(dir: &Directory) -> io::Result<Self> {
-        let stats = rustix::fs::fstatvfs(dir.handle())?;
+    pub fn space(&self) -> io::Result<DiskSpace> {
+        let stats = rustix::fs::fstatvfs(self.handle())?;
         let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize);
-        Ok(Self { free_bytes: bytes(stats.f_bavail), total_bytes: bytes(stats.f_blocks) })
+        Ok(DiskSpace { free_bytes: bytes(stats.f_bavail), total_bytes: bytes(stats.f_blocks) })
     }
 }
 

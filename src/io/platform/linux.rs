@@ -15,7 +15,7 @@ use nix::sys::socket::getsockopt;
 use nix::sys::socket::sockopt::PeerPidfd;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{
-    Advice, CWD, FallocateFlags, OFlags, RawDir, RenameFlags, fadvise, fallocate, fcntl_getfl, fcntl_setfl, fstatfs,
+    Advice, FallocateFlags, OFlags, RawDir, RenameFlags, fadvise, fallocate, fcntl_getfl, fcntl_setfl, fstatfs,
     renameat_with,
 };
 use rustix::io::retry_on_intr;
@@ -93,9 +93,9 @@ pub fn drop_from_cache(file: &File) {
     let _only_advice = fadvise(file, 0, None, Advice::DontNeed);
 }
 
-/// Swaps two paths atomically.
-pub fn exchange(one: &Path, other: &Path) -> io::Result<()> {
-    Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?)
+/// Swaps two names in a directory atomically.
+pub(crate) fn exchange(dir: &File, one: &str, other: &str) -> io::Result<()> {
+    Ok(renameat_with(dir, one, dir, other, RenameFlags::EXCHANGE)?)
 }
 
 /// Ends a connection whose sent data is not acknowledged within `timeout`. `None` restores the system's default.

@@ -49,7 +49,7 @@ pub(crate) fn punch_hole(_: &File, _offset: u64, _bytes: u64) -> io::Result<()> 
 
 pub fn drop_from_cache(_: &File) {}
 
-pub fn exchange(_: &Path, _: &Path) -> io::Result<()> {
+pub(crate) fn exchange(_: &File, _: &str, _: &str) -> io::Result<()> {
     Err(Errno::OPNOTSUPP.into())
 }
 

@@ -51,7 +51,8 @@ macro_rules! tests_of {
                     expected[..4096].fill(0);
                 }
                 platform::drop_from_cache(&file);
-                let (long, short) = if is_done(platform::exchange(&one, &other)) { (other, one) } else { (one, other) };
+                let parent = File::open(dir.path()).expect("opens");
+                let (long, short) = if is_done(platform::exchange(&parent, "one", "other")) { (other, one) } else { (one, other) };
                 assert!(fs::read(long).expect("reads") == expected);
                 assert_eq!(fs::read(short).expect("reads"), [2]);
             }

@@ -10,19 +10,21 @@ use zkd_core::database::auth::{Kinship, SavedSettings};
 use zkd_core::database::storage::epochs::EpochFile;
 use zkd_core::database::storage::snapshot_files::list_snapshots;
 use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::files::new_database::{NewDatabase, read_epochs};
+use zkd_core::files::replacement::Replacement;
+use zkd_core::files::restore::Existing;
+use zkd_core::files::survivors::{is_recovered, last_txn_at};
 use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
 use zkd_core::shell_word::quoted;
 use zkd_core::wire::ids::{RESTORE_EPOCH_STEP, Sid, Zxid};
-use zkd_io::disk::{Directories, ReadOnlyDisk, VERSION_DIR, is_out_of_space, read_text, sync_dir};
+use zkd_io::disk::{ReadOnlyDisk, VERSION_DIR, is_out_of_space, read_text, sync_dir};
 use zkd_io::terminal::interrupt::Interrupt;
 use zkd_io::terminal::print_text;
 use zkd_io::terminal::safe_text::Safe;
-use zkd_server::node::write_committed_zxid;
 
 use super::backup::load_latest;
-use super::{RecoverArgs, Survivor, is_recovered, last_txn_at};
-use crate::common::offline::give_to_owner;
-use crate::restore::{Existing, NewestProtections, RestoreTarget, begin_replacement, put_in_place, read_history};
+use super::{RecoverArgs, Survivor};
+use crate::restore::{NewestProtections, RestoreTarget, give_to_owner, lock, put_in_place};
 
 /// What a recovery writes beside the snapshot.
 const SMALL_FILES: [&str; 4] =
@@ -81,7 +83,7 @@ pub(super) fn send(source: &RestoreTarget, interrupt: &Interrupt) -> anyhow::Res
         !io::stdout().is_terminal(),
         "--send writes an archive: pipe it into zkd recover --receive, or into a file"
     );
-    let disk = ReadOnlyDisk::open(&Directories { autocreate: false, ..source.directories.clone() })?;
+    let disk = ReadOnlyDisk::open(&source.directories)?;
     let data_dir = source.directories.data_dir.display();
     let snapshots = list_snapshots(&disk)?;
     let Some(snapshot) = snapshots.iter().find(|file| is_recovered(file.zxid)) else {
@@ -118,7 +120,8 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interr
     if let Some(other) = known_id.filter(|other| *other != id) {
         bail!("nothing was changed: {} belongs to member {}, not to {}", data_dir.display(), other.0, id.0);
     }
-    let replacement = begin_replacement(&target.directories)?;
+    let old = lock(&target)?;
+    let replacement = Replacement::begin(&old)?;
     let disk = replacement.disk();
     let incomplete = "nothing was changed: the input is not the complete output of zkd recover --send";
     unpack(disk, interrupt).map_err(|error| {
@@ -128,10 +131,10 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interr
             error.context(incomplete)
         }
     })?;
-    let epochs = read_history(disk).context(incomplete)?.epochs;
+    let epochs = read_epochs(disk).context(incomplete)?;
     // No recovery could begin with a database that is missing or cannot be read.
     let own = Survivor::find(target.clone()).ok();
-    let own_ensemble = own.as_ref().and_then(|own| own.epochs.ensemble_id());
+    let own_ensemble = own.as_ref().and_then(|own| own.data.epochs.ensemble_id());
     let is_foreign = match (own_ensemble, epochs.ensemble_id()) {
         (Some(own), Some(received)) => own != received,
         _ => false,
@@ -149,20 +152,15 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interr
     {
         refuse_loss(own, is_foreign, end)?;
     }
-    let unwritten = || format!("write the new database below {}", data_dir.display());
-    let (kept, changes) = newest.compare(&database, Kinship::SameEnsemble, !args.old_protections);
-    if let Some(kept) = kept {
-        let file = kept.text();
-        disk.replace(Dir::Snapshots, SavedSettings::FILE, &mut |out| out.write_all(file.as_bytes()))
-            .with_context(unwritten)?;
-    }
+    let (protections, changes) = newest.compare(&database, Kinship::SameEnsemble, !args.old_protections);
     print_text(&changes);
-    write_committed_zxid(disk, end).with_context(unwritten)?;
+    let new = NewDatabase { committed: Some(end), protections, ..NewDatabase::default() };
+    new.write_side_files(&old, disk).with_context(|| format!("write the new database below {}", data_dir.display()))?;
     if known_id.is_none() {
         write_id(&data_dir, id).with_context(|| format!("write myid in {}", data_dir.display()))?;
     }
     for old in put_in_place(vec![replacement], &[target])? {
-        print_text(&format!("the old files are in {}\n", old.display()));
+        print_text(&format!("the old files are in {old}\n"));
     }
     print_text(&format!("member {} has the recovered database, which ends with transaction {end}\n", id.0));
     Ok(())
@@ -172,7 +170,7 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interr
 fn refuse_loss(member: &Survivor, is_foreign: bool, end: Zxid) -> anyhow::Result<()> {
     const KEPT: &str = "the old files are then kept in version-2.before-DATE";
     let data_dir = member.data_dir().display();
-    let last = member.last_txn;
+    let last = member.data.last_txn;
     ensure!(
         !is_foreign,
         "nothing was changed: {data_dir} has the data of another ensemble. Check the host. To replace them, add --yes; {KEPT}"

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, ensure};
-use zkd_core::config::{HostPort, ServerSpec};
+use zkd_core::config::ServerSpec;
 use zkd_core::replication::zab::Ensemble;
-use zkd_core::wire::ids::{Sid, Zxid};
 use zkd_io::terminal::safe_text::Safe;
 
 /// Parses the values of `--member`.
@@ -26,41 +25,6 @@ pub(super) fn refuse_secure_port(named: &Ensemble, port: u16) -> anyhow::Result<
     let is_taken = named.servers().any(|(_, server)| server.client.as_ref().is_some_and(|client| client.port == port));
     ensure!(!is_taken, "--member: {port} is the secureClientPort, which stays in zoo.cfg; leave out ;{port}");
     Ok(())
-}
-
-/// The members for a database that begins with `zxid`. With that version they replace the members in each server's files; with
-/// version 0 the files apply.
-///
-/// `configured` are those in the survivors' files. An operator may have edited them, so only a later reconfiguration in the data
-/// overrules them.
-pub(super) fn recovered_members<'a>(
-    named: Option<Ensemble>,
-    configured: impl Iterator<Item = &'a Ensemble>,
-    in_data: Option<&'a Ensemble>,
-    zxid: Zxid,
-) -> Option<Ensemble> {
-    let newest = match configured.max_by_key(|members| members.version()) {
-        Some(configured) if configured.version() == 0 => Some(configured),
-        configured => in_data.into_iter().chain(configured).max_by_key(|members| members.version()),
-    };
-    // A client port that is in the entry is no longer in zoo.cfg.
-    let with_port = |(sid, server): (Sid, &ServerSpec)| {
-        let earlier = || client_address_after_move(newest?.server(sid)?, server);
-        ServerSpec { client: server.client.clone().or_else(earlier), ..server.clone() }
-    };
-    let named = named.map(|named| Ensemble::new(0, named.servers().map(with_port)));
-    // The files of the first day are right until the first reconfiguration.
-    let is_binding = named.is_some() || newest.is_some_and(|members| members.zxid() > Zxid::new(1, 0));
-    let mut members = named.or_else(|| newest.cloned()).filter(|members| members.voters().next().is_some())?;
-    members.set_version(if is_binding { zxid.0 } else { 0 });
-    Some(members)
-}
-
-/// A server that stays on its host keeps its address for clients. On another host, only the port is known.
-fn client_address_after_move(before: &ServerSpec, after: &ServerSpec) -> Option<HostPort> {
-    let client = before.client.as_ref()?;
-    let stays = before.addresses.iter().any(|old| after.addresses.iter().any(|new| new.host == old.host));
-    Some(if stays { client.clone() } else { HostPort::new(None, client.port) })
 }
 
 pub(super) fn describe(members: &Ensemble, in_data: Option<&Ensemble>) -> String {
@@ -112,6 +76,9 @@ pub(super) fn warn_of_missing_ports<'a>(members: &'a Ensemble, earlier: impl Ite
 
 #[cfg(test)]
 mod tests {
+    use zkd_core::files::survivors::recovered_members;
+    use zkd_core::wire::ids::Zxid;
+
     use super::*;
 
     #[test]

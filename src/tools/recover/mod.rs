@@ -20,31 +20,21 @@ use anyhow::{Context, bail};
 use clap::Args;
 use zkd_core::database::auth::Kinship;
 use zkd_core::database::storage::Disk;
-use zkd_core::database::storage::epochs::{EpochFile, is_epoch_of_restore, read_epoch};
 use zkd_core::database::storage::last_backup::BackupEnd;
-use zkd_core::database::storage::last_logged::read_last_logged;
-use zkd_core::database::storage::log_files::list_logs;
-use zkd_core::database::storage::read_until::each_txn;
-use zkd_core::database::storage::snapshot_files::list_snapshots;
-use zkd_core::operations::new_database::zxid_after_restore;
-use zkd_core::replication::zab::{EnsembleRecord, EpochHistory};
-use zkd_core::wire::ids::{Epoch, Sid, Zxid};
-use zkd_io::disk::{Directories, ReadOnlyDisk};
+use zkd_core::files::new_database::{NewDatabase, members_in};
+use zkd_core::files::survivors::{SurvivingData, recovered_members};
+use zkd_core::replication::zab::EnsembleRecord;
+use zkd_core::wire::ids::{Sid, Zxid};
+use zkd_io::disk::ReadOnlyDisk;
 use zkd_io::terminal::interrupt::Interrupt;
 use zkd_io::terminal::print_text;
-use zkd_server::node::read_committed_zxid;
 use zkd_server::process::keep_files_private;
 
 use self::backup::{LatestBackup, load_latest};
-use self::members::{
-    describe, parse_members, recovered_members, refuse_secure_port, warn_of_left_out, warn_of_missing_ports,
-};
+use self::members::{describe, parse_members, refuse_secure_port, warn_of_left_out, warn_of_missing_ports};
 use super::backup::key_args::IdentityArgs;
 use super::backup::store::Location;
-use super::restore::{
-    Existing, NewestProtections, RestoreTarget, SideFiles, TargetArgs, advice_on_sessions, members_in, read_history,
-    write_to_all,
-};
+use super::restore::{NewestProtections, RestoreTarget, TargetArgs, advice_on_sessions, write_to_all};
 use crate::common::offline::zoned_time;
 
 /// Arguments of `zkd recover`.
@@ -87,78 +77,16 @@ pub struct RecoverArgs {
     yes: bool,
 }
 
-/// The state of one surviving data directory.
+/// One surviving data directory.
 struct Survivor {
     target: RestoreTarget,
-    /// The member's current epoch. An earlier recovery does not raise it.
-    joined: Epoch,
-    /// Its last txn. An earlier recovery does not advance it.
-    last_txn: Zxid,
-    /// The zxid of its database. After a recovery, that is no txn's.
-    zxid: Zxid,
-    last_time_ms: Option<i64>,
-    /// The member knew that txns up to this one were logged or committed.
-    known: Zxid,
-    /// What its own files say about a missing log.
-    missing_log: Option<String>,
-    newest_epoch: Epoch,
-    epochs: EpochHistory,
-    /// The last backup that was reported to the member.
-    reported: Option<BackupEnd>,
+    data: SurvivingData,
 }
 
 impl Survivor {
     fn find(target: RestoreTarget) -> anyhow::Result<Self> {
-        let disk = ReadOnlyDisk::open(&Directories { autocreate: false, ..target.directories.clone() })?;
-        let newest_snapshot = list_snapshots(&disk)?.first().map(|file| file.zxid);
-        let newest_snapshot = newest_snapshot.context("there is no snapshot")?;
-        let mut last = newest_snapshot;
-        let mut last_time_ms = None;
-        // If no txn follows the snapshot, the snapshot's last txn provides the time.
-        each_txn(&disk, newest_snapshot, |entry| {
-            last = last.max(entry.header.zxid);
-            last_time_ms = Some(entry.header.time_ms);
-            std::ops::ControlFlow::Continue(())
-        })?;
-        let joined = read_epoch(&disk, EpochFile::Current)?.unwrap_or_default().max(last.epoch());
-        let epochs = read_history(&disk)?.epochs;
-        let end = last_txn_at(last, &epochs);
-        let joined = if end < last && joined == last.epoch() { end.epoch() } else { joined };
-        let logged = read_last_logged(&disk)?.last;
-        let missing_log = match &logged {
-            Some(logged) if logged.zxid > last => Some(format!(
-                "its log is incomplete: the server had logged up to {} (its dataLogDir was {})",
-                logged.zxid, logged.data_log_dir
-            )),
-            _ if end == last && list_logs(&disk)?.is_empty() => Some("there is no log here, only snapshots".to_owned()),
-            _ => None,
-        };
-        let logged = logged.map_or(Zxid::ZERO, |last| last.zxid);
-        Ok(Self {
-            target,
-            joined,
-            last_txn: end,
-            zxid: last,
-            last_time_ms,
-            known: last_txn_at(logged.max(read_committed_zxid(&disk)?), &epochs),
-            missing_log,
-            newest_epoch: Existing::of(&disk)?.epoch,
-            epochs,
-            reported: BackupEnd::read(&disk),
-        })
-    }
-
-    /// Whether a backup that ends with this zxid has txns that the member lacks. The beginning of an epoch is no txn.
-    fn lacks(&self, zxid: Zxid) -> bool {
-        zxid > self.last_txn && (zxid.counter() != 0 || zxid.epoch() > self.joined || self.missing_log.is_some())
-    }
-
-    /// If the member has served since a recovery or restore that left out this txn: the last txn which that one kept. A database
-    /// that ends with `zxid` is then neither older nor newer than the member's.
-    fn parted_before(&self, zxid: Zxid) -> Option<Zxid> {
-        let next = self.epochs.starts().iter().find(|start| start.epoch > zxid.epoch())?;
-        let is_left_out = is_epoch_of_restore(next.epoch) && next.after < zxid && zxid.counter() != 0;
-        (is_left_out && zxid < self.last_txn).then_some(next.after)
+        let data = SurvivingData::read(&ReadOnlyDisk::open(&target.directories)?)?;
+        Ok(Self { target, data })
     }
 
     fn data_dir(&self) -> &Path {
@@ -166,31 +94,16 @@ impl Survivor {
     }
 
     fn describe(&self) -> String {
-        let joined = self.joined;
-        let last = self.last_txn;
-        let time = self.last_time_ms.map(|time| format!(" of {}", zoned_time(time))).unwrap_or_default();
-        let missing_log = self.missing_log.as_ref().map_or_else(String::new, |missing| {
+        let joined = self.data.joined;
+        let last = self.data.last_txn;
+        let time = self.data.last_time_ms.map(|time| format!(" of {}", zoned_time(time))).unwrap_or_default();
+        let missing_log = self.data.missing_log.as_ref().map_or_else(String::new, |missing| {
             format!(
                 "  {missing}. If that log still exists, pass this server's configuration file with --config instead\n"
             )
         });
         format!("{}: last transaction {last}{time}, epoch {joined}\n{missing_log}", self.data_dir().display())
     }
-}
-
-const fn is_recovered(zxid: Zxid) -> bool {
-    zxid.counter() == 0 && is_epoch_of_restore(zxid.epoch())
-}
-
-/// The last txn in a database with this zxid, as far as its epochs tell it. A recovery advances the zxid, but adds no txn.
-fn last_txn_at(zxid: Zxid, epochs: &EpochHistory) -> Zxid {
-    let mut last = zxid;
-    for start in epochs.starts().iter().rev() {
-        if is_recovered(last) && start.epoch == last.epoch() {
-            last = start.after;
-        }
-    }
-    last
 }
 
 pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
@@ -226,8 +139,7 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     for survivor in &survivors {
         print_text(&survivor.describe());
     }
-    // As in leader election, the epoch decides first, and then the last txn.
-    let Some(newest) = survivors.iter().max_by_key(|survivor| (survivor.joined, survivor.last_txn)) else {
+    let Some(newest) = survivors.iter().max_by_key(|survivor| survivor.data.rank()) else {
         bail!("specify the directories of the surviving members")
     };
     let disk = ReadOnlyDisk::open(&newest.target.directories)?;
@@ -238,11 +150,11 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     let backup = args.backup.as_ref().map(find_backup).transpose()?;
     if let Some(backup) = &backup {
         print_text(&backup.describe());
-        backup.check_history(&disk, newest.zxid, &interrupt)?;
+        backup.check_history(&disk, newest.data.zxid, &interrupt)?;
     }
     print_text(&left_out_earlier(newest, backup.as_ref(), &survivors)?);
     // A backup has only committed txns, so one that goes further has everything that the survivor has acknowledged.
-    let backup = backup.filter(|backup| newest.lacks(backup.last_zxid()));
+    let backup = backup.filter(|backup| newest.data.lacks(backup.last_zxid()));
     print_text(&what_is_kept(newest, backup.as_ref(), &survivors));
     print_text(&backup_advice(newest, backup.as_ref(), &survivors, args.backup.is_some()));
     let source: &dyn Disk = match &backup {
@@ -250,21 +162,8 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         None => &disk,
     };
     let mut database = load_latest(source, &interrupt)?;
-    let last_epoch = database.last_zxid().epoch();
-    let mut history = read_history(&disk)?;
-    if backup.is_some() && last_epoch > newest.joined {
-        // The survivor does not know where the epochs of a backup began if it has missed them. Only its identity is certain.
-        let first = history.epochs.starts().iter().find(|start| start.mark != 0);
-        history.epochs.truncate(first.map_or(-1, |first| first.epoch));
-    }
-    let end = last_txn_at(database.last_zxid(), &history.epochs);
-    // An epoch that left out txns of this database, as an earlier recovery may have, is not in its history.
-    if let Some(start) = history.epochs.starts().iter().find(|start| start.epoch > end.epoch() && start.after < end) {
-        history.epochs.truncate(start.epoch - 1);
-    }
-    let epoch =
-        survivors.iter().map(|survivor| survivor.newest_epoch.max(survivor.joined)).fold(last_epoch, Epoch::max);
-    let zxid = zxid_after_restore(Zxid::new(epoch, 0)).context("this history has used up all epochs")?;
+    let all = survivors.iter().map(|survivor| &survivor.data);
+    let new = newest.data.plan_recovery(database.last_zxid(), all).context("this history has used up all epochs")?;
     let targets: Vec<_> = survivors.iter().map(|survivor| survivor.target.clone()).collect();
     let in_data = members_in(&database);
     let has_version = in_data.as_ref().is_some_and(|members| members.version() > 0);
@@ -272,7 +171,7 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         .iter()
         .filter(|target| !(target.is_template && has_version))
         .filter_map(|target| target.members.as_ref());
-    let members = recovered_members(named, configured.clone(), in_data.as_ref(), zxid);
+    let members = recovered_members(named, configured.clone(), in_data.as_ref(), new.zxid);
     if let Some(members) = &members {
         print_text(&describe(members, in_data.as_ref()));
         // Static members are in no snapshot, and the files may have been edited already.
@@ -297,10 +196,9 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::FAILURE);
     }
     let next_steps = hand_out::next_steps(&newest.target, &targets, members.as_ref(), args)?;
-    let side_files = SideFiles { history, committed: Some(end), protections };
-    let kept = write_to_all(&targets, &mut database, zxid, members, side_files, &interrupt)?;
+    let kept = write_to_all(&targets, &mut database, &NewDatabase { members, protections, ..new }, &interrupt)?;
     for old in kept {
-        print_text(&format!("the old files are in {}\n", old.display()));
+        print_text(&format!("the old files are in {old}\n"));
     }
     print_text(&next_steps);
     Ok(ExitCode::SUCCESS)
@@ -314,7 +212,7 @@ fn left_out_earlier(
     survivors: &[Survivor],
 ) -> anyhow::Result<String> {
     let describe = |place: &str, last: Zxid| {
-        let kept = newest.parted_before(last)?;
+        let kept = newest.data.parted_before(last)?;
         let data_dir = newest.data_dir().display();
         Some(format!(
             "{place} has transactions up to {last}, but {data_dir} was recovered or restored without those after {kept}, and has \
@@ -327,7 +225,7 @@ fn left_out_earlier(
              those writes and use the backup, run zkd restore with --force on every member, which keeps the old files"
         );
     }
-    let members = survivors.iter().map(|other| (other.data_dir().display().to_string(), other.last_txn));
+    let members = survivors.iter().map(|other| (other.data_dir().display().to_string(), other.data.last_txn));
     let others = members.chain(backup.into_iter().flat_map(|backup| backup.ends.clone()));
     let conflicts = others.filter_map(|(place, last)| describe(&place, last));
     Ok(conflicts
@@ -337,9 +235,9 @@ fn left_out_earlier(
 
 /// Describes which database is kept and what may be missing from it.
 fn what_is_kept(newest: &Survivor, backup: Option<&LatestBackup>, survivors: &[Survivor]) -> String {
-    let last = backup.map_or(newest.last_txn, LatestBackup::last_zxid);
+    let last = backup.map_or(newest.data.last_txn, LatestBackup::last_zxid);
     let source = backup.map_or_else(|| newest.data_dir().display().to_string(), |backup| backup.address.clone());
-    let known = survivors.iter().map(|survivor| survivor.known).max().unwrap_or_default();
+    let known = survivors.iter().map(|survivor| survivor.data.known).max().unwrap_or_default();
     let missing = if known > last {
         format!(
             "transactions up to {known} were logged, and those after {last} are in none of these directories: if you continue, they are lost"
@@ -354,10 +252,10 @@ fn what_is_kept(newest: &Survivor, backup: Option<&LatestBackup>, survivors: &[S
 
 /// Points to a backup that has, or may have, more than the database that is kept.
 fn backup_advice(newest: &Survivor, used: Option<&LatestBackup>, survivors: &[Survivor], has_option: bool) -> String {
-    let reported = survivors.iter().filter_map(|survivor| survivor.reported).max_by_key(|end| end.zxid);
+    let reported = survivors.iter().filter_map(|survivor| survivor.data.reported).max_by_key(|end| end.zxid);
     let is_further = |end: &BackupEnd| match used {
         Some(used) => end.zxid > used.last_zxid(),
-        None => newest.lacks(end.zxid),
+        None => newest.data.lacks(end.zxid),
     };
     match reported.filter(is_further) {
         Some(BackupEnd { time_ms, zxid, .. }) => format!(

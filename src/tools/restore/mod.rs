@@ -20,17 +20,15 @@ use anyhow::{Context, anyhow, bail};
 use clap::Args;
 pub(crate) use protections::NewestProtections;
 pub(crate) use target::{
-    Existing, RestoreTarget, SideFiles, TargetArgs, advice_on_sessions, begin_replacement, members_in, put_in_place,
-    read_history, refuse_existing, write_to_all,
+    RestoreTarget, TargetArgs, advice_on_sessions, give_to_owner, lock, put_in_place, refuse_existing, write_to_all,
 };
 use zkd_core::database::auth::Kinship;
 use zkd_core::database::pipeline::Database;
 use zkd_core::database::storage::read_until::ReadDatabase;
 use zkd_core::database::storage::recovery::RecoveryError;
 use zkd_core::database::storage::txn_log::{LogError, LogFault};
-use zkd_core::operations::new_database::zxid_after_restore;
-use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
-use zkd_core::wire::ids::Zxid;
+use zkd_core::files::new_database::{NewDatabase, members_in};
+use zkd_core::files::restore::{Existing, plan_restore};
 use zkd_io::disk::VERSION_DIR;
 use zkd_io::terminal::interrupt::Interrupt;
 use zkd_io::terminal::safe_text::Safe;
@@ -81,7 +79,7 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     let interrupt = Interrupt::listen()?;
     let mut targets = Vec::new();
     for target in args.target.targets()? {
-        let existing = Existing::in_directories(&target.directories)?;
+        let existing = target.existing()?;
         targets.push((target, existing));
     }
     if !args.force && !args.dry_run {
@@ -119,18 +117,15 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     }
     print_text(&describe(&point, &found, &database, &read));
     print_text(&restored.describe());
-    // Clients may have seen everything that the whole source or the directories have.
-    let source_epoch = Existing::of(&*args.source.open_names()?)?.epoch;
-    let mut epoch = source_epoch.max(read.last_zxid.epoch());
-    for existing in &existing {
-        epoch = epoch.max(existing.epoch_seen_before(read.last_zxid));
-    }
+    let mut source_epoch = Existing::of(&*args.source.open_names()?)?.epoch;
     if let Some(catalog) = args.source.catalog.get() {
         for folder in &catalog.unreadable {
-            epoch = epoch.max(folder.zxid().epoch());
+            source_epoch = source_epoch.max(folder.zxid().epoch());
         }
     }
-    let zxid = zxid_after_restore(Zxid::new(epoch, 0)).context("this history has used up all epochs")?;
+    let configured = targets.iter().find_map(|target| target.members.clone());
+    let new =
+        plan_restore(&database, source_epoch, &existing, configured).context("this history has used up all epochs")?;
     let target_epoch = existing.iter().map(|existing| existing.epoch).max().unwrap_or_default();
     let kinship = Kinship::Unknown { target_epoch };
     let mut operators = args.operators;
@@ -141,7 +136,7 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
             operators = incoming.decide(&database, &targets, &existing)?;
         }
         if operators == Some(Operators::Target) {
-            newest.leave_out_operators(zxid);
+            newest.leave_out_operators(new.zxid);
         }
     }
     let (protections, changes) = newest.compare(&database, kinship, !args.old_protections);
@@ -156,17 +151,13 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         print_text(&format!("to restore this point, run:\n  {command}\n"));
         return Ok(ExitCode::SUCCESS);
     }
-    // Version 0 marks a static configuration: a copy at other addresses must not look for the members of the original.
-    let members = targets.iter().find_map(|target| target.members.clone()).or_else(|| members_in(&database));
-    let members = members.map(|members| Ensemble::new(0, members.servers().map(|(_, server)| server.clone())));
-    let has_other_members = members.as_ref().is_some_and(|members| members.servers().count() > targets.len());
-    let side_files = SideFiles { history: EnsembleRecord::default(), committed: None, protections };
-    let kept = write_to_all(&targets, &mut database, zxid, members, side_files, &interrupt)?;
+    let has_other_members = new.members.as_ref().is_some_and(|members| members.servers().count() > targets.len());
+    let kept = write_to_all(&targets, &mut database, &NewDatabase { protections, ..new }, &interrupt)?;
     for target in &targets {
         print_text(&format!("written to {}\n", target.directories.data_dir.join(VERSION_DIR).display()));
     }
     for old in kept {
-        print_text(&format!("the old files are in {}\n", old.display()));
+        print_text(&format!("the old files are in {old}\n"));
     }
     if has_other_members {
         print_text(

@@ -114,6 +114,14 @@ pub fn read_if_exists(disk: &dyn Disk, dir: Dir, name: &str) -> io::Result<Optio
     Ok(Some(bytes))
 }
 
+/// Replaces a small file beside the snapshots.
+///
+/// # Errors
+/// Disk errors.
+pub fn write_text(disk: &dyn Disk, name: &str, text: &str) -> io::Result<()> {
+    disk.replace(Dir::Snapshots, name, &mut |out| out.write_all(text.as_bytes())).map(drop)
+}
+
 /// The name under which a file is written before it is renamed to `name`.
 ///
 /// Snapshots and logs get a prefix, because Apache would load `snapshot.5.tmp` as a snapshot. All other names end in

@@ -1,14 +1,19 @@
 //! A simulated disk. A power cut loses, tears or keeps unflushed data at random. Names are flushed with their
-//! directory, and content with its file. The machine can crash between any two operations.
+//! directory, and content with its file. At any operation the machine can crash, and the disk can fill up or fail.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, ErrorKind, Read, Write};
+use std::rc::Rc;
 
 use zkd_core::database::storage::disk::temporary_name;
 use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::files::{DiskSpace, ServerDisk, VERSION_DIR};
 
-type Name = (Dir, String);
+/// The inode of a directory, and a name in it.
+type Name = (usize, String);
+/// Names that get or lose an inode, all or none.
+type Change = Vec<(Name, Option<usize>)>;
 
 #[derive(Clone, Default)]
 struct Inode {
@@ -16,6 +21,7 @@ struct Inode {
     live: Vec<u8>,
     /// The content that survives every power cut.
     flushed: Vec<u8>,
+    is_directory: bool,
 }
 
 impl Inode {
@@ -26,11 +32,15 @@ impl Inode {
     }
 }
 
-/// A change of a directory that is not flushed yet.
-enum Pending {
-    Put(Name, usize),
-    Remove(Name),
-    Rename(Name, Name, usize),
+/// What happens at an operation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Trouble {
+    /// The machine or the process dies before it.
+    Crash,
+    /// It fails without any effect, and the disk works again afterwards.
+    Error,
+    /// From then on, not even the smallest new file fits.
+    Full,
 }
 
 #[derive(Default)]
@@ -38,102 +48,170 @@ struct State {
     inodes: Vec<Inode>,
     names: BTreeMap<Name, usize>,
     flushed_names: BTreeMap<Name, usize>,
-    pending: Vec<Pending>,
-    /// The number of operations until the machine crashes.
-    fuse: Option<u32>,
+    /// The changes of directories that are not flushed yet.
+    pending: Vec<Change>,
+    /// The number of operations until there is trouble.
+    fuse: Option<(u32, Trouble)>,
     dead: bool,
-    full: bool,
+    /// How many operations have failed.
+    errors: u32,
+    /// On a full disk: the size of the largest new file that still fits, bytes.
+    room: Option<u64>,
+    lacks_exchange: bool,
 }
 
-/// One machine's disk.
-#[derive(Default)]
+/// One machine's disk, or a directory on it.
 pub(crate) struct SimDisk {
-    state: RefCell<State>,
+    state: Rc<RefCell<State>>,
+    /// `dataDir` and `dataLogDir`.
+    roots: [usize; 2],
+    /// The directory with the files, if that is not `version-2`.
+    folder: Option<usize>,
 }
 
 impl State {
-    /// Counts an operation that changes the disk. Fails if the machine has crashed.
+    /// Counts an operation that changes the disk, and fails if it has to.
     fn step(&mut self) -> io::Result<()> {
-        if let Some(fuse) = &mut self.fuse {
-            if *fuse == 0 {
-                self.dead = true;
-                self.fuse = None;
-            } else {
-                *fuse -= 1;
-            }
+        match self.fuse.take() {
+            Some((0, Trouble::Crash)) => self.dead = true,
+            Some((0, Trouble::Error)) => return self.fail(ErrorKind::Other, "the disk fails"),
+            Some((0, Trouble::Full)) => self.room = Some(0),
+            fuse => self.fuse = fuse.map(|(left, trouble)| (left - 1, trouble)),
         }
-        if self.dead { Err(io::Error::other("the machine has died")) } else { Ok(()) }
+        self.check_alive()
+    }
+
+    fn check_alive(&mut self) -> io::Result<()> {
+        if self.dead { self.fail(ErrorKind::Other, "the machine has died") } else { Ok(()) }
+    }
+
+    fn check_room(&mut self, bytes: u64) -> io::Result<()> {
+        if self.room.is_some_and(|room| bytes > room) { self.fail(ErrorKind::StorageFull, "no space") } else { Ok(()) }
+    }
+
+    fn fail(&mut self, kind: ErrorKind, reason: &str) -> io::Result<()> {
+        self.errors += 1;
+        Err(io::Error::new(kind, reason))
     }
 
     fn inode(&self, name: &Name) -> io::Result<usize> {
         self.names.get(name).copied().ok_or_else(|| io::Error::new(ErrorKind::NotFound, format!("no file {}", name.1)))
     }
 
-    fn put(&mut self, name: Name, bytes: Vec<u8>) -> usize {
-        let inode = self.inodes.len();
-        self.inodes.push(Inode { live: bytes, flushed: Vec::new() });
-        self.names.insert(name.clone(), inode);
-        self.pending.push(Pending::Put(name, inode));
-        inode
+    fn names_in(&self, dir: usize) -> impl Iterator<Item = &String> {
+        self.names.range((dir, String::new())..(dir + 1, String::new())).map(|((_, name), _)| name)
     }
 
-    fn rename(&mut self, from: Name, to: Name) -> io::Result<()> {
-        let inode = self.inode(&from)?;
-        self.names.remove(&from);
-        self.names.insert(to.clone(), inode);
-        self.pending.push(Pending::Rename(from, to, inode));
-        Ok(())
+    fn put(&mut self, name: Name, inode: Inode) -> usize {
+        self.inodes.push(inode);
+        self.change(vec![(name, Some(self.inodes.len() - 1))]);
+        self.inodes.len() - 1
     }
 
-    fn flush_names(&mut self, dir: Dir) {
-        let (now, later): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.pending).into_iter().partition(|pending| pending.dir() == dir);
-        self.pending = later;
-        for pending in now {
-            pending.apply(&mut self.flushed_names);
+    fn change(&mut self, change: Change) {
+        apply(&change, &mut self.names);
+        self.pending.push(change);
+    }
+
+    fn flush_names(&mut self, dir: usize) {
+        for change in self.pending.extract_if(.., |change| change.iter().any(|((at, _), _)| *at == dir)) {
+            apply(&change, &mut self.flushed_names);
         }
     }
 }
 
-impl Pending {
-    fn dir(&self) -> Dir {
-        match self {
-            Self::Put((dir, _), _) | Self::Remove((dir, _)) | Self::Rename((dir, _), _, _) => *dir,
-        }
+fn apply(change: &Change, names: &mut BTreeMap<Name, usize>) {
+    for (name, inode) in change {
+        match inode {
+            Some(inode) => names.insert(name.clone(), *inode),
+            None => names.remove(name),
+        };
     }
+}
 
-    fn apply(self, names: &mut BTreeMap<Name, usize>) {
-        match self {
-            Self::Put(name, inode) => {
-                names.insert(name, inode);
-            }
-            Self::Remove(name) => {
-                names.remove(&name);
-            }
-            Self::Rename(from, to, inode) => {
-                names.remove(&from);
-                names.insert(to, inode);
-            }
-        }
+impl Default for SimDisk {
+    fn default() -> Self {
+        Self::new(Layout::default())
     }
+}
+
+/// How a machine's volumes are set up.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Layout {
+    /// There is no separate `dataLogDir`.
+    pub(crate) has_one_directory: bool,
+    /// The file system cannot swap two directories in one step.
+    pub(crate) lacks_exchange: bool,
 }
 
 impl SimDisk {
+    pub(crate) fn new(layout: Layout) -> Self {
+        let inodes = vec![Inode { is_directory: true, ..Inode::default() }; 2];
+        let state = State { inodes, lacks_exchange: layout.lacks_exchange, ..State::default() };
+        let disk = Self { state: Rc::new(state.into()), roots: [0, (!layout.has_one_directory).into()], folder: None };
+        disk.create_directories().expect("a new disk");
+        disk
+    }
+
+    /// Creates `version-2` where it is missing, as a server or a command does before it locks the directories.
+    pub(crate) fn create_directories(&self) -> io::Result<()> {
+        self.subdirectory(Dir::DataRoot, VERSION_DIR).and(self.subdirectory(Dir::LogRoot, VERSION_DIR)).map(drop)
+    }
+
+    fn directory(&self, dir: Dir) -> io::Result<usize> {
+        let root = self.roots[usize::from(matches!(dir, Dir::Logs | Dir::LogRoot))];
+        match dir {
+            Dir::DataRoot | Dir::LogRoot => Ok(root),
+            Dir::Snapshots | Dir::Logs => {
+                self.folder.map_or_else(|| self.state.borrow().inode(&(root, VERSION_DIR.to_owned())), Ok)
+            }
+        }
+    }
+
+    fn name(&self, dir: Dir, name: &str) -> io::Result<Name> {
+        Ok((self.directory(dir)?, name.to_owned()))
+    }
+
+    fn inode(&self, dir: Dir, name: &str) -> io::Result<usize> {
+        self.state.borrow().inode(&self.name(dir, name)?)
+    }
+
+    /// Runs `edit` on a file. That is no operation of the server.
+    fn edit<T>(&self, dir: Dir, name: &str, edit: impl FnOnce(&mut Inode) -> T) -> io::Result<T> {
+        let inode = self.inode(dir, name)?;
+        Ok(edit(&mut self.state.borrow_mut().inodes[inode]))
+    }
+
+    fn step(&self) -> io::Result<()> {
+        self.state.borrow_mut().step()
+    }
+
+    fn change(&self, change: Change) -> io::Result<()> {
+        self.step().map(|()| self.state.borrow_mut().change(change))
+    }
+
     /// A disk with the files that this one has now, all flushed.
     pub(crate) fn copy(&self) -> Self {
-        let (state, mut copy) = (self.state.borrow(), State::default());
-        for (name, inode) in &state.names {
-            let content = &state.inodes[*inode].live;
-            copy.names.insert(name.clone(), copy.inodes.len());
-            copy.inodes.push(Inode { live: content.clone(), flushed: content.clone() });
+        let state = self.state.borrow();
+        let mut inodes = vec![Inode::default(); state.inodes.len()];
+        for number in state.names.values() {
+            let inode = &state.inodes[*number];
+            inodes[*number] = Inode { flushed: inode.live.clone(), ..inode.clone() };
         }
-        copy.flushed_names = copy.names.clone();
-        Self { state: RefCell::new(copy) }
+        let (names, flushed_names) = (state.names.clone(), state.names.clone());
+        let copy = State { inodes, names, flushed_names, lacks_exchange: state.lacks_exchange, ..State::default() };
+        Self { state: Rc::new(copy.into()), ..*self }
     }
 
     /// Lets the machine crash after this many operations.
     pub(crate) fn set_fuse(&self, operations: Option<u32>) {
-        self.state.borrow_mut().fuse = operations;
+        self.state.borrow_mut().fuse = operations.map(|operations| (operations, Trouble::Crash));
+    }
+
+    /// Arranges some trouble, after fewer than `operations`.
+    pub(crate) fn risk_trouble(&self, operations: u32, random: &mut fastrand::Rng) {
+        let trouble = [Trouble::Crash, Trouble::Crash, Trouble::Error, Trouble::Full][random.usize(..4)];
+        self.state.borrow_mut().fuse = Some((random.u32(..operations), trouble));
     }
 
     /// Whether the machine has crashed.
@@ -141,50 +219,55 @@ impl SimDisk {
         self.state.borrow().dead
     }
 
-    /// Whether the disk is full.
-    pub(crate) fn is_full(&self) -> bool {
-        self.state.borrow().full
+    /// How many operations have failed so far.
+    pub(crate) fn errors(&self) -> u32 {
+        self.state.borrow().errors
     }
 
+    /// Whether the disk is full.
+    pub(crate) fn is_full(&self) -> bool {
+        self.state.borrow().room.is_some()
+    }
+
+    /// A full disk still has room for an epoch file.
     pub(crate) fn set_full(&self, full: bool) {
-        self.state.borrow_mut().full = full;
+        self.state.borrow_mut().room = full.then_some(16);
     }
 
     /// Creates an empty file.
     pub(crate) fn create(&self, dir: Dir, name: &str) -> io::Result<()> {
-        let mut state = self.state.borrow_mut();
-        state.step()?;
-        state.put((dir, name.to_owned()), Vec::new());
+        let name = self.name(dir, name)?;
+        self.step()?;
+        self.state.borrow_mut().put(name, Inode::default());
         Ok(())
     }
 
     /// Writes into a file at `offset`. With `padded`, zeros follow.
     pub(crate) fn write_at(&self, dir: Dir, name: &str, offset: usize, bytes: &[u8], padded: bool) -> io::Result<()> {
-        let mut state = self.state.borrow_mut();
-        state.step()?;
-        let inode = state.inode(&(dir, name.to_owned()))?;
-        let live = &mut state.inodes[inode].live;
+        self.step()?;
         let end = offset + bytes.len();
         let wanted = if padded { (end + PAD).div_ceil(PAD) * PAD } else { end };
-        if live.len() < wanted {
-            live.resize(wanted, 0);
-        }
-        live[offset..end].copy_from_slice(bytes);
-        Ok(())
+        self.edit(dir, name, |Inode { live, .. }| {
+            live.resize(live.len().max(wanted), 0);
+            live[offset..end].copy_from_slice(bytes);
+        })
     }
 
-    /// The files that a power cut could remove, or replace by an earlier file of their name.
+    /// The server's files and directories that a power cut could remove, or replace by earlier ones of their name.
     pub(crate) fn unflushed_names(&self) -> Vec<String> {
+        let dirs = [Dir::Snapshots, Dir::Logs].map(|dir| self.directory(dir).ok());
         let state = self.state.borrow();
-        let unflushed = state.names.iter().filter(|(name, inode)| state.flushed_names.get(*name) != Some(inode));
+        let in_use = state.names.iter().filter(|((dir, name), _)| dirs.contains(&Some(*dir)) || name == VERSION_DIR);
+        let unflushed = in_use.filter(|(name, inode)| state.flushed_names.get(*name) != Some(inode));
         unflushed.map(|((_, name), _)| name.clone()).collect()
     }
 
-    /// Renames a file.
-    pub(crate) fn rename(&self, dir: Dir, from: &str, to: &str) -> io::Result<()> {
-        let mut state = self.state.borrow_mut();
-        state.step()?;
-        state.rename((dir, from.to_owned()), (dir, to.to_owned()))
+    /// The content of each snapshot and log, in whichever directory.
+    pub(crate) fn data_files(&self) -> Vec<Vec<u8>> {
+        let state = self.state.borrow();
+        let files =
+            state.names.iter().filter(|((_, name), _)| name.starts_with("snapshot.") || name.starts_with("log."));
+        files.map(|(_, inode)| state.inodes[*inode].live.clone()).collect()
     }
 
     /// The process has ended. Its writes remain while the machine runs.
@@ -195,41 +278,31 @@ impl SimDisk {
 
     /// The length of the part of a file that is flushed, without padding.
     pub(crate) fn flushed_length(&self, dir: Dir, name: &str) -> usize {
-        let state = self.state.borrow();
-        let inode = &state.inodes[state.inode(&(dir, name.to_owned())).expect("a file that exists")];
-        let same = inode.live.iter().zip(&inode.flushed).take_while(|(a, b)| a == b).count();
-        inode.flushed[..same].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+        let length = |inode: &mut Inode| {
+            let same = inode.live.iter().zip(&inode.flushed).take_while(|(a, b)| a == b).count();
+            inode.flushed[..same].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+        };
+        self.edit(dir, name, length).expect("a file that exists")
     }
 
     /// A bit flips in the flushed part of a file.
     pub(crate) fn flip(&self, dir: Dir, name: &str, at: usize, bit: u32) {
-        let mut state = self.state.borrow_mut();
-        let inode = state.inode(&(dir, name.to_owned())).expect("a file that exists");
-        let inode = &mut state.inodes[inode];
-        inode.live[at] ^= 1 << bit;
-        inode.flushed[at] ^= 1 << bit;
+        let flip = |inode: &mut Inode| [&mut inode.live, &mut inode.flushed].map(|bytes| bytes[at] ^= 1 << bit);
+        self.edit(dir, name, flip).expect("a file that exists");
     }
 
     /// A file reads as zeros from `at` on.
     pub(crate) fn zero_from(&self, dir: Dir, name: &str, at: usize) {
-        let mut state = self.state.borrow_mut();
-        let inode = state.inode(&(dir, name.to_owned())).expect("a file that exists");
-        let inode = &mut state.inodes[inode];
-        inode.live[at..].fill(0);
-        inode.flushed[at..].fill(0);
+        let zero = |inode: &mut Inode| [&mut inode.live, &mut inode.flushed].map(|bytes| bytes[at..].fill(0));
+        self.edit(dir, name, zero).expect("a file that exists");
     }
 
     /// A flush has failed: the content of the file is undefined.
     pub(crate) fn spoil(&self, dir: Dir, name: &str, random: &mut fastrand::Rng) {
-        let mut state = self.state.borrow_mut();
-        if let Ok(inode) = state.inode(&(dir, name.to_owned())) {
-            let inode = &mut state.inodes[inode];
-            inode.live = torn(inode, random);
-        }
+        let _may_be_gone = self.edit(dir, name, |inode| inode.live = torn(inode, random));
     }
 
     /// The power is cut, and all unflushed data is lost.
-    #[allow(dead_code, reason = "the scenarios' power cuts")]
     pub(crate) fn lose_unflushed(&self) {
         let mut state = self.state.borrow_mut();
         (state.dead, state.fuse) = (false, None);
@@ -239,16 +312,13 @@ impl SimDisk {
     }
 
     /// The power is cut, and a file keeps all unflushed data except for its first sector.
-    #[allow(dead_code, reason = "the scenarios' power cuts")]
     pub(crate) fn lose_first_unflushed_sector(&self, dir: Dir, name: &str) {
         let flushed = self.flushed_length(dir, name);
-        {
-            let mut state = self.state.borrow_mut();
-            let inode = state.inode(&(dir, name.to_owned())).expect("a file that exists");
-            let inode = &mut state.inodes[inode];
+        let lose = |inode: &mut Inode| {
             inode.flushed.clone_from(&inode.live);
             inode.flushed[flushed..(flushed + 1).next_multiple_of(SECTOR)].fill(0);
-        }
+        };
+        self.edit(dir, name, lose).expect("a file that exists");
         self.lose_unflushed();
     }
 
@@ -258,14 +328,9 @@ impl SimDisk {
         (state.dead, state.fuse) = (false, None);
         let mut names = std::mem::take(&mut state.flushed_names);
         let keeps = random.u32(0..=100);
-        for pending in std::mem::take(&mut state.pending) {
-            // A file must exist before it can be renamed.
-            let possible = match &pending {
-                Pending::Rename(..) | Pending::Put(..) => true,
-                Pending::Remove(name) => names.contains_key(name),
-            };
-            if possible && random.u32(0..100) < keeps {
-                pending.apply(&mut names);
+        for change in std::mem::take(&mut state.pending) {
+            if random.u32(0..100) < keeps {
+                apply(&change, &mut names);
             }
         }
         let kept: Vec<usize> = names.values().copied().collect();
@@ -283,6 +348,11 @@ impl SimDisk {
 
 /// The content of a file after a crash during a write.
 fn torn(inode: &Inode, random: &mut fastrand::Rng) -> Vec<u8> {
+    // A disk writes a sector whole, or not at all.
+    let is_one_sector_rewritten = inode.live.len() == inode.flushed.len() && inode.live.len() < SECTOR;
+    if is_one_sector_rewritten {
+        return [&inode.live, &inode.flushed][random.usize(..2)].clone();
+    }
     if random.bool() { any_sectors(inode, random) } else { prefix(inode, random) }
 }
 
@@ -332,93 +402,127 @@ const PAD: usize = 512;
 
 impl Disk for SimDisk {
     fn names(&self, dir: Dir) -> io::Result<Vec<String>> {
-        Ok(self.state.borrow().names.keys().filter(|(at, _)| *at == dir).map(|(_, name)| name.clone()).collect())
+        Ok(self.state.borrow().names_in(self.directory(dir)?).cloned().collect())
     }
 
     fn size(&self, dir: Dir, name: &str) -> io::Result<u64> {
-        let state = self.state.borrow();
-        Ok(state.inodes[state.inode(&(dir, name.to_owned()))?].live.len() as u64)
+        self.edit(dir, name, |inode| inode.live.len() as u64)
     }
 
     fn open(&self, dir: Dir, name: &str, offset: u64) -> io::Result<Box<dyn Read + Send>> {
-        let state = self.state.borrow();
-        let mut cursor = Cursor::new(state.inodes[state.inode(&(dir, name.to_owned()))?].live.clone());
+        let mut cursor = Cursor::new(self.edit(dir, name, |inode| inode.live.clone())?);
         cursor.set_position(offset);
         Ok(Box::new(cursor))
     }
 
     fn replace(&self, dir: Dir, name: &str, fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<u64> {
-        let mut bytes = Vec::new();
-        fill(&mut bytes)?;
-        let size = bytes.len() as u64;
-        let temporary = temporary_name(name);
-        let inode = {
-            let mut state = self.state.borrow_mut();
-            state.step()?;
-            if state.full && dir == Dir::Snapshots && size > EPOCH_FILE_BYTES {
-                return Err(io::Error::new(ErrorKind::StorageFull, "no space"));
-            }
-            state.put((dir, temporary.clone()), bytes)
-        };
-        {
-            let mut state = self.state.borrow_mut();
-            state.step()?;
-            let inode = &mut state.inodes[inode];
-            inode.flushed.clone_from(&inode.live);
-        }
-        self.rename(dir, &temporary, name)?;
+        let mut live = Vec::new();
+        fill(&mut live)?;
+        let (size, temporary) = (live.len() as u64, temporary_name(name));
+        let entry = self.name(dir, &temporary)?;
+        self.step()?;
+        self.state.borrow_mut().check_room(size)?;
+        self.state.borrow_mut().put(entry, Inode { live, ..Inode::default() });
+        let flushed = self.step().and_then(|()| self.edit(dir, &temporary, |inode| inode.flushed = inode.live.clone()));
+        flushed
+            .and_then(|()| self.rename(dir, &temporary, name))
+            .inspect_err(|_| drop(self.remove(dir, &temporary)))?;
         self.sync_dir(dir)?;
         Ok(size)
     }
 
-    /// A thread of its own does this in a real server, so it is no step at which the machine crashes.
+    /// This happens so often that it would use up most fuses, so it is no operation at which trouble begins.
     fn overwrite(&self, dir: Dir, name: &str, bytes: &[u8]) -> io::Result<()> {
-        let (mut state, name) = (self.state.borrow_mut(), (dir, name.to_owned()));
-        let inode = state.inode(&name).unwrap_or_else(|_| state.put(name, Vec::new()));
-        state.inodes[inode].live = bytes.to_vec();
+        let name = self.name(dir, name)?;
+        let mut state = self.state.borrow_mut();
+        state.check_alive()?;
+        let inode = state.inode(&name).unwrap_or_else(|_| state.put(name, Inode::default()));
+        let live = &mut state.inodes[inode].live;
+        live.splice(..bytes.len().min(live.len()), bytes.iter().copied());
         Ok(())
     }
 
     fn remove(&self, dir: Dir, name: &str) -> io::Result<()> {
-        let mut state = self.state.borrow_mut();
-        let name = (dir, name.to_owned());
-        state.inode(&name)?;
-        state.step()?;
-        state.names.remove(&name);
-        state.pending.push(Pending::Remove(name));
-        Ok(())
+        if self.edit(dir, name, |inode| inode.is_directory)? {
+            return Err(ErrorKind::IsADirectory.into());
+        }
+        self.change(vec![(self.name(dir, name)?, None)])
     }
 
     fn truncate(&self, dir: Dir, name: &str, size: u64) -> io::Result<()> {
-        let mut state = self.state.borrow_mut();
-        state.step()?;
-        let inode = state.inode(&(dir, name.to_owned()))?;
-        let inode = &mut state.inodes[inode];
-        inode.live.resize(usize::try_from(size).map_err(io::Error::other)?, 0);
-        inode.flushed.clone_from(&inode.live);
-        Ok(())
+        self.step()?;
+        self.edit(dir, name, |inode| {
+            inode.live.resize(size as usize, 0);
+            inode.flushed.clone_from(&inode.live);
+        })
     }
 
     fn sync_file(&self, dir: Dir, name: &str) -> io::Result<()> {
-        let mut state = self.state.borrow_mut();
         // Few flushes can leave a hole before a whole record, so a fuse does not let one pass.
-        if state.fuse.is_some() && state.inodes[state.inode(&(dir, name.to_owned()))?].could_get_hole() {
-            state.fuse = Some(0);
+        if self.edit(dir, name, |inode| inode.could_get_hole())?
+            && let Some((left, Trouble::Crash)) = &mut self.state.borrow_mut().fuse
+        {
+            *left = 0;
         }
-        state.step()?;
-        let inode = state.inode(&(dir, name.to_owned()))?;
-        let inode = &mut state.inodes[inode];
-        inode.flushed.clone_from(&inode.live);
-        Ok(())
+        self.step()?;
+        self.edit(dir, name, |inode| inode.flushed.clone_from(&inode.live))
     }
 
     fn sync_dir(&self, dir: Dir) -> io::Result<()> {
-        let mut state = self.state.borrow_mut();
-        state.step()?;
-        state.flush_names(dir);
-        Ok(())
+        let dir = self.directory(dir)?;
+        self.step().map(|()| self.state.borrow_mut().flush_names(dir))
     }
 }
 
-/// Epoch files fit even on a full disk. Their maximum size, bytes.
-const EPOCH_FILE_BYTES: u64 = 16;
+impl ServerDisk for SimDisk {
+    fn subdirectory(&self, dir: Dir, name: &str) -> io::Result<Self> {
+        if self.inode(dir, name).is_err() {
+            self.state.borrow_mut().check_room(1)?;
+            self.create(dir, name)?;
+            self.edit(dir, name, |inode| inode.is_directory = true)?;
+            self.sync_dir(dir)?;
+        }
+        let (roots, folder) = ([self.directory(dir)?; 2], Some(self.inode(dir, name)?));
+        Ok(Self { state: Rc::clone(&self.state), roots, folder })
+    }
+
+    fn remove_subdirectory(&self, dir: Dir, name: &str) -> io::Result<()> {
+        if self.state.borrow().names_in(self.inode(dir, name)?).next().is_some() {
+            return Err(ErrorKind::DirectoryNotEmpty.into());
+        }
+        self.change(vec![(self.name(dir, name)?, None)])
+    }
+
+    fn move_into(&self, dir: Dir, name: &str, other: &Self) -> io::Result<()> {
+        self.change(vec![(self.name(dir, name)?, None), (other.name(dir, name)?, Some(self.inode(dir, name)?))])
+    }
+
+    fn link_into(&self, dir: Dir, name: &str, other: &Self) -> io::Result<()> {
+        self.change(vec![(other.name(dir, name)?, Some(self.inode(dir, name)?))])
+    }
+
+    fn rename(&self, dir: Dir, from: &str, to: &str) -> io::Result<()> {
+        self.change(vec![(self.name(dir, from)?, None), (self.name(dir, to)?, Some(self.inode(dir, from)?))])
+    }
+
+    fn exchange(&self, dir: Dir, one: &str, other: &str) -> io::Result<()> {
+        if self.state.borrow().lacks_exchange {
+            return Err(ErrorKind::Unsupported.into());
+        }
+        let gets = |name, inode_of| io::Result::Ok((self.name(dir, name)?, Some(self.inode(dir, inode_of)?)));
+        self.change(vec![gets(one, other)?, gets(other, one)?])
+    }
+
+    fn has_one_directory(&self) -> io::Result<bool> {
+        Ok(self.roots[0] == self.roots[1])
+    }
+
+    /// So small that a repair cannot always keep all files.
+    fn space(&self, _: Dir) -> io::Result<DiskSpace> {
+        Ok(DiskSpace { free_bytes: self.state.borrow().room.unwrap_or(100_000), total_bytes: 200_000 })
+    }
+
+    fn describe(&self, _: Dir, name: &str) -> String {
+        name.to_owned()
+    }
+}

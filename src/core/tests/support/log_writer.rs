@@ -8,6 +8,7 @@ use zkd_core::database::storage::disk::temporary_name;
 use zkd_core::database::storage::log_files::LogFile;
 use zkd_core::database::storage::txn_log::{put_header, put_record};
 use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::files::ServerDisk;
 use zkd_core::replication::zab::LoggedTxn;
 use zkd_core::wire::ids::Zxid;
 

@@ -19,6 +19,7 @@ use zkd_core::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
 use zkd_core::database::storage::suspect_tree::check_at_start;
 use zkd_core::database::storage::{Dir, Disk};
 use zkd_core::database::tree::{TreeOptions, WalkProgress};
+use zkd_core::files::replacement::settle_earlier_replacement;
 use zkd_core::replication::peer::{DatabaseLoader, Output, RecoveredState, ReloadedDatabase, SnapshotStart};
 use zkd_core::replication::zab::EnsembleRecord;
 use zkd_core::wire::ids::{SnapshotId, Zxid};
@@ -104,6 +105,7 @@ impl Storage {
         auth: Arc<AuthConfig>,
         may_repair: bool,
     ) -> Result<(Self, RecoveredState, Option<Damage>), String> {
+        settle_earlier_replacement(&**disk).map_err(|error| error.to_string())?;
         let mut loading = DatabaseLoader::new(options.tree, options.history_txns);
         let (recovered, damage) = recover_or_repair(&**disk, &options.recovery, may_repair, &mut loading)
             .map_err(|error| error.to_string())?;
@@ -148,6 +150,18 @@ impl Storage {
         let storage = Self { is_tree_suspect, ..Self::new(Rc::clone(disk), database, options) };
         Ok((storage, recovered_state, damage))
     }
+}
+
+/// The database with which a standalone server would start on a copy of a disk.
+pub(crate) fn try_start(disk: &SimDisk) -> Result<SharedDatabase, String> {
+    let options = OpenOptions {
+        recovery: RecoveryOptions::default(),
+        is_member: false,
+        tree: TreeOptions::default(),
+        history_txns: 0,
+        log_files: LogFiles::None,
+    };
+    Ok(Storage::open(&Rc::new(disk.copy()), &options, Arc::default())?.0.database)
 }
 
 /// A database as it is written to snapshot files and sent to learners.

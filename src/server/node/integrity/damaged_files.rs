@@ -13,7 +13,7 @@ use zkd_core::database::storage::log_files::{LogFile, list_logs};
 use zkd_core::database::storage::repair::RepairStep;
 use zkd_core::database::storage::snapshot_files::{SnapshotFile, list_snapshots};
 use zkd_core::wire::ids::Zxid;
-use zkd_io::disk::{Directory, DiskSpace, RealDisk, create_subdirectory, free_at_once, remove_gradually};
+use zkd_io::disk::{Directory, RealDisk, create_subdirectory, free_at_once, remove_gradually};
 
 const PREFIX: &str = "damaged.";
 /// The files of this many repairs are kept at most.
@@ -104,7 +104,7 @@ fn limit_size(dir: &Directory) -> io::Result<()> {
     // Removed files must not count as used space, or more would be given up. Freeing them at once can delay writes, but
     // this runs only in a repair, or right after a member has copied a suspect tree.
     free_at_once();
-    let space = DiskSpace::of(dir)?;
+    let space = dir.space()?;
     let used: u64 = files.iter().map(|file| file.bytes).sum();
     let free_without_files = space.free_bytes.saturating_add(used);
     let bytes_max = (space.total_bytes / VOLUME_SHARE).min(free_without_files / FREE_SHARE);

@@ -150,7 +150,7 @@ impl<'w> WatchedDirectory<'w> {
     }
 
     fn space(&self) -> Option<DiskSpace> {
-        DiskSpace::of(self.ask()).ok()
+        self.ask().space().ok()
     }
 
     fn files(&self) -> impl Iterator<Item = (String, FileFacts)> {

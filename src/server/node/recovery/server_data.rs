@@ -61,6 +61,7 @@ impl ServerData {
         hash_seed: u64,
         now: Now,
     ) -> Result<(Self, RecoveredState, RepairState), ServerError> {
+        zkd_core::files::replacement::settle_earlier_replacement(&*disk)?;
         disk.remove_unfinished_files()?;
         if !disk.is_locked() {
             tracing::warn!(

@@ -1,5 +1,4 @@
-//! Offline access to data directories and backups: finding a point in time in the log, and replacing a server's
-//! directories.
+//! Offline access to data directories and backups: finding a point in time in the log.
 //!
 //! Everything here reads through [`zkd_core::database::storage::Disk`], so that a data directory and a backup look the same.
 
@@ -12,10 +11,7 @@
 )]
 
 mod point_in_time;
-mod replacement;
 
 pub use point_in_time::{
     FoundDeletion, LogPosition, PAUSE_MAX_MS, PointInTime, PointInTimeError, find_position, zoned_time,
 };
-pub use replacement::Replacement;
-pub(crate) use replacement::give_to_owner;

@@ -15,6 +15,7 @@ mod operator;
 mod plan;
 mod promises;
 mod remedies;
+mod restores;
 mod settings;
 mod tools;
 

@@ -6,7 +6,7 @@ use zkd_core::wire::ids::Sid;
 
 use super::entries::Entries;
 use super::files::ZOO_CFG;
-use super::host::{HostId, Volume};
+use super::host::HostId;
 use super::plan::Move;
 use super::promises::Writes;
 use super::remedies::Meaning;
@@ -113,6 +113,8 @@ impl Site {
             Move::StartRetiredHost => self.start_retired_host(group),
             Move::SwapRoles => self.swap_roles(group, &members),
             Move::RollSetting => self.roll_setting(group, &members),
+            Move::Restore => self.restore(group, &members),
+            Move::Recover => self.recover_from_disaster(group, &members),
             Move::Migrate => self.migrate(group, &members),
         }
         self.pass(ms(500));
@@ -189,7 +191,7 @@ impl Site {
             self.kill(host);
             self.retire(host);
             if self.random.bool() {
-                self.install_volume(host, Volume::default());
+                self.install_volume(host, self.empty_volume());
             }
             return host;
         }
@@ -513,7 +515,7 @@ impl Site {
         let waits_for_data = self.is_careful || self.one_in(4);
         self.maintain(&hosts, |site, host| {
             site.say(|site| format!("{} is emptied", site.name(host)));
-            site.install_volume(host, Volume::default());
+            site.install_volume(host, site.empty_volume());
             if waits_for_data {
                 site.make_wait_for_data(host);
             }

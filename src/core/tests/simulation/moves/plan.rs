@@ -3,6 +3,7 @@
 use super::certificates::Certificates;
 use crate::plan::pick;
 use crate::schedule::{Us, ms};
+use crate::support::disk::Layout;
 
 /// What an operator does. `operator.rs` describes each.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,11 +21,13 @@ pub(super) enum Move {
     StartRetiredHost,
     SwapRoles,
     RollSetting,
+    Restore,
+    Recover,
     Migrate,
 }
 
 /// All but [`Move::Migrate`], which needs Apache. There are many settings to roll.
-const MOVES: [Move; 14] = [
+const MOVES: [Move; 16] = [
     Move::Restart,
     Move::Rename,
     Move::EditMembers,
@@ -39,6 +42,8 @@ const MOVES: [Move; 14] = [
     Move::SwapRoles,
     Move::RollSetting,
     Move::RollSetting,
+    Move::Restore,
+    Move::Recover,
 ];
 
 /// The moves that let histories diverge, and bring them together again.
@@ -60,6 +65,7 @@ pub(super) struct SitePlan {
     /// Connections come from other addresses than those in the entries.
     pub(super) has_nat: bool,
     pub(super) certificates: Certificates,
+    pub(super) layout: Layout,
     pub(super) kinds: Vec<Move>,
     pub(super) moves: u32,
     /// The percentage of moves that keep to the manual.
@@ -95,6 +101,7 @@ impl SitePlan {
             has_nat: addressing == 1,
             // Behind NAT the hosts of callers cannot be verified.
             certificates: if addressing == 1 { Certificates::Unchecked } else { certificates },
+            layout: Layout { has_one_directory: random.bool(), lacks_exchange: random.u32(..3) == 0 },
             kinds,
             moves: random.u32(2..=6),
             care: *pick(random, &[0, 50, 100]),

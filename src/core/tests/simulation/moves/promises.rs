@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zkd_core::database::pipeline::Database;
 use zkd_core::database::storage::epochs::EpochFile;
 use zkd_core::replication::peer::{Mode, Output, RoleStatus};
 use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
@@ -133,7 +134,10 @@ pub(super) struct Watch {
 
 /// The writes in a server's tree, each with its zxid.
 fn writes_in(process: &Process) -> BTreeMap<WriteNumber, Zxid> {
-    let database = process.storage.database.read();
+    writes_of(&process.storage.database.read())
+}
+
+pub(super) fn writes_of(database: &Database) -> BTreeMap<WriteNumber, Zxid> {
     let root = database.tree().find("/").expect("a tree");
     let writes = root.child_znodes().filter_map(|(name, znode)| Some((name.parse().ok()?, znode.stored_stat().czxid)));
     writes.map(|(number, zxid)| (number, Zxid(zxid))).collect()

@@ -1,26 +1,14 @@
 //! The opposite error: after the moves in the manual, an ensemble serves. After any others it serves too, once the operator has
 //! corrected its files and has done what its servers say.
 
-use std::rc::Rc;
-use std::sync::Arc;
-
 use zkd_core::database::storage::Dir;
-use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
-use zkd_core::database::storage::recovery::{RecoveryOptions, recover};
-use zkd_core::database::tree::TreeOptions;
-use zkd_core::operations::new_database::{write_new_database, zxid_after_restore};
-use zkd_core::replication::peer::DatabaseLoader;
-use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
-use zkd_core::time::WallTime;
-use zkd_core::wire::ids::Zxid;
+use zkd_core::replication::zab::Ensemble;
 
 use super::Site;
-use super::entries::Entries;
 use super::files::ZOO_CFG;
-use super::host::{HostId, Volume};
+use super::host::HostId;
 use super::tools::Place;
 use crate::schedule::{Us, ms};
-use crate::support::disk::SimDisk;
 
 /// How long an ensemble without faults may take to serve. An Apache member waits out `initLimit` after an election that fails.
 const SERVICE_BOUND: Us = ms(60_000);
@@ -39,7 +27,7 @@ pub(super) enum Meaning {
 }
 
 /// The words of the command in a message that begins with `program`.
-fn command_in(message: &str, program: &str) -> Option<Vec<String>> {
+pub(super) fn command_in(message: &str, program: &str) -> Option<Vec<String>> {
     let command = message.split('`').find(|part| part.starts_with(program))?;
     // Every second part is in quotes.
     let parts = command.split('\'').enumerate();
@@ -168,7 +156,7 @@ impl Site {
         self.say(|site| format!("{} is resynchronised", site.name(host)));
         self.counts.commands += 1;
         self.kill(host);
-        self.install_volume(host, Volume::default());
+        self.install_volume(host, self.empty_volume());
         self.start(host);
         true
     }
@@ -195,7 +183,7 @@ impl Site {
         self.say(|site| format!("{} starts empty", site.name(host)));
         self.counts.commands += 1;
         self.kill(host);
-        let empty = Volume::default();
+        let empty = self.empty_volume();
         empty.disk.create(Dir::DataRoot, "initialize").expect("a disk that works");
         self.install_volume(host, empty);
         self.start(host);
@@ -215,7 +203,10 @@ impl Site {
         let stopped = if meaning == Meaning::EntriesAreOutdated { vec![host] } else { members };
         stopped.iter().for_each(|host| self.kill(*host));
         match meaning {
-            Meaning::EntriesAreRight | Meaning::CopiesDiffer => self.recover(group, host, &words),
+            Meaning::EntriesAreRight | Meaning::CopiesDiffer => {
+                let lines: Vec<_> = values(&words, "--member").map(|entry| format!("server.{entry}")).collect();
+                self.recover(group, &[host], Some(Ensemble::parse(&lines.join("\n")).expect("valid members")));
+            }
             Meaning::EntriesAreOutdated => self.sed(host, &words),
         }
         self.start_each(&stopped);
@@ -232,31 +223,5 @@ impl Site {
         let lines = before.lines().filter(|line| !is_entry(line)).chain(appended);
         files.put(ZOO_CFG, lines.flat_map(|line| [line, "\n"]).collect());
         self.note_new_files(host);
-    }
-
-    /// `zkd recover --member` on one host, whose database the others then receive.
-    fn recover(&mut self, group: usize, host: HostId, words: &[String]) {
-        let lines: Vec<_> = values(words, "--member").map(|entry| format!("server.{entry}")).collect();
-        let mut members = Ensemble::parse(&lines.join("\n")).expect("valid members in the command");
-        let disk = &*self.hosts[host].volume.disk;
-        let mut loader = DatabaseLoader::new(TreeOptions::default(), 0);
-        recover(disk, &RecoveryOptions::default(), &mut loader).expect("a database");
-        let (mut database, _) = loader.finish(Arc::default());
-        let last = database.last_zxid();
-        let accepted = read_epoch(disk, EpochFile::Accepted).expect("an intact file").unwrap_or(0);
-        let zxid = zxid_after_restore(Zxid::new(accepted.max(last.epoch()), 0)).expect("epochs are left");
-        let record = EnsembleRecord::load(disk).expect("a disk that works").unwrap_or_default();
-        members.set_version(zxid.0);
-        database.publish_config(&members.text(), zxid.0, WallTime::UNIX_EPOCH);
-
-        let mut recovered = Volume { disk: Rc::new(SimDisk::default()), committed: last, ..Volume::default() };
-        let history = EnsembleRecord { epochs: record.epochs, ..EnsembleRecord::default() };
-        write_new_database(&*recovered.disk, &mut database, zxid, history, &mut |_| Ok(())).expect("a disk that works");
-        recovered.descent.recovered_for = self.ledger.knowledge_of(&Entries::of(&members, self.hosts[host].address));
-        recovered.descent.lacks_marks = true;
-        self.groups[group].owed.clear();
-        for member in self.members_of(group) {
-            self.install_volume(member, recovered.copy());
-        }
     }
 }

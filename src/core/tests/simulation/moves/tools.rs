@@ -12,6 +12,7 @@ use super::host::{Backup, Host, HostId, Volume};
 use super::promises::Knowledge;
 use crate::schedule::ms;
 use crate::server::Death;
+use crate::support::disk::SimDisk;
 use crate::support::environment::Environment;
 
 /// Where the operator writes the entries.
@@ -63,6 +64,10 @@ impl Site {
         self.last_address
     }
 
+    pub(super) fn empty_volume(&self) -> Volume {
+        Volume { disk: SimDisk::new(self.plan.layout).into(), ..Volume::default() }
+    }
+
     /// An empty host without files, which belongs to no ensemble yet.
     pub(super) fn new_host(&mut self) -> HostId {
         let host = Host {
@@ -71,7 +76,7 @@ impl Site {
             group: None,
             files: Files::default(),
             first_zoo_cfg: String::new(),
-            volume: Volume::default(),
+            volume: self.empty_volume(),
             backups: Vec::new(),
             runs_apache: self.plan.has_apache && self.random.bool(),
             should_run: false,
@@ -81,7 +86,7 @@ impl Site {
             knowledge: Knowledge::default(),
         };
         self.hosts.push(host);
-        self.install_volume(self.hosts.len() - 1, Volume::default());
+        self.install_volume(self.hosts.len() - 1, self.empty_volume());
         self.hosts.len() - 1
     }
 
