@@ -10,6 +10,7 @@ pub mod events;
 pub mod files;
 pub mod metrics;
 pub mod operations;
+pub mod pulse;
 pub mod replication;
 pub mod shell_word;
 pub mod time;

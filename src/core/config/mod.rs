@@ -88,7 +88,7 @@ pub use row::{InApache, Key, KeyDefault, MatchBy};
 pub use sasl::{AcceptedLogins, OwnLogin, SaslCredentials, UserPasswords, path_of_url};
 pub use servers::{ServerAddress, ServerRole, ServerSpec};
 pub use setting_effects::SettingEffect;
-pub use shared::SharedSettings;
+pub use shared::{SettingsTrust, SharedSettings};
 pub use subject::java_attribute;
 pub use table::*;
 pub use threads::{HostResources, MappingLimits, ThreadPlan};

@@ -30,6 +30,20 @@ impl SharingConfig {
     }
 }
 
+/// Where the shared settings that a server applies come from, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum SettingsTrust {
+    /// From their znode, which is as `zkd config` has left it.
+    #[default]
+    Intact,
+    /// The znode is damaged, and these are the last intact ones.
+    LastIntact,
+    /// The znode's ACL was changed, and the server knows no earlier state, or one with other operators. So nobody is an operator.
+    Salvaged,
+    /// The znode cannot be read, and the server knows no earlier state. So it serves no clients.
+    Lost,
+}
+
 /// The value of a shared setting.
 #[derive(PartialEq, Eq)]
 struct SharedValue {

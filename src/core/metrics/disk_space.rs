@@ -12,8 +12,6 @@ use super::Warning;
 pub struct DiskSpaceMetrics {
     /// The space that is held for the next snapshot, bytes.
     pub reserve_bytes: AtomicU64,
-    /// The free space calls for a snapshot after this many bytes of txns; 0 until that is known.
-    pub log_limit_bytes: AtomicU64,
     /// How many snapshots were removed although `autopurge.snapRetainCount` asks for them.
     pub snapshots_given_up: AtomicU64,
     /// Autopurge is off, and snapshots and logs are filling a volume.
@@ -22,8 +20,6 @@ pub struct DiskSpaceMetrics {
     pub lacks_snapshot_room: AtomicBool,
     /// Fewer snapshots are kept than `autopurge.snapRetainCount`, for lack of space.
     pub retains_fewer: AtomicBool,
-    /// The log is waiting for space, or soon will be.
-    pub is_short: AtomicBool,
     /// How many more files can be created, if a volume has nearly used up its inodes.
     pub last_inodes: Mutex<Option<u64>>,
 }
@@ -52,13 +48,5 @@ impl DiskSpaceMetrics {
         ];
         let warnings = warnings.into_iter().filter(|(holds, _)| holds.load(Relaxed)).map(|(_, warning)| warning);
         warnings.chain(self.last_inodes.lock().map(|free| Warning::ShortOfInodes { free })).collect()
-    }
-
-    /// Whether a snapshot must go on at full speed, now that `logged_bytes` were logged since it began. Until it is complete, no
-    /// log can be purged.
-    #[must_use]
-    pub fn snapshot_is_urgent(&self, logged_bytes: u64) -> bool {
-        let limit = self.log_limit_bytes.load(Relaxed);
-        self.is_short.load(Relaxed) || (limit > 0 && logged_bytes > limit / 8)
     }
 }

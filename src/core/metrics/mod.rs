@@ -1,5 +1,7 @@
 //! The metrics of a server, with Apache's names (ME-08 … ME-11). All reports read the same values.
 //!
+//! Only reports read them. A value on which the server acts has an owner elsewhere, such as [`crate::pulse::Pulse`].
+//!
 //! Recording a value takes a few atomic additions.
 //!
 //! Apache passes each request through a chain of processors, each with a thread and a queue. Their metrics count the steps of zkd
@@ -21,10 +23,8 @@ mod learners;
 mod namespaces;
 mod number;
 mod overload;
-mod pulse;
 mod repair;
 mod sample_batch;
-mod settings;
 mod summary;
 mod top_list;
 mod warning;
@@ -33,6 +33,8 @@ mod warning_kind;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+
+use parking_lot::Mutex;
 
 pub use disk_space::DiskSpaceMetrics;
 pub use files::{FileMetrics, UnsavedMembers};
@@ -43,10 +45,8 @@ pub use learners::{
 pub use namespaces::{CachedNamespace, Namespace, Namespaces, namespace_of};
 pub use number::{format_java_double, format_java_rounded, round_to_4_decimals};
 pub use overload::{ClientLimit, MemoryUsage, OverloadMetrics};
-pub use pulse::Pulse;
 pub use repair::RepairMetrics;
 pub use sample_batch::SampleBatch;
-pub use settings::{SettingsHealth, SettingsMetrics, SettingsTrust};
 pub use summary::Summary;
 pub use top_list::{Count, TopList};
 pub use warning::Warning;
@@ -138,8 +138,6 @@ pub struct Metrics {
     pub learners: LearnersMetrics,
     /// The learners that are connected to this server now.
     pub connected_learners: ConnectedLearners,
-    /// Whether the server makes progress.
-    pub pulse: Pulse,
     /// How far this server is behind its leader.
     pub lag: ReplicationLag,
     /// Memory, and the requests that limits have refused or delayed.
@@ -150,14 +148,12 @@ pub struct Metrics {
     pub repair: RepairMetrics,
     /// Files that are missing, or cannot be written.
     pub files: FileMetrics,
-    /// The shared settings, and full quotas.
-    pub settings: SettingsMetrics,
+    /// On a leader: the names and subtrees of the applications whose quotas refuse writes.
+    pub full_quotas: Mutex<Vec<(String, String)>>,
     /// How many committed txns were requested by clients of this server.
     pub own_commits: AtomicU64,
     /// How many txns that close a session were created.
     pub session_ends: AtomicU64,
-    /// How many bytes were written to the log.
-    pub logged_bytes: AtomicU64,
 }
 
 impl Default for Metrics {
@@ -169,16 +165,14 @@ impl Default for Metrics {
             namespaces: Arc::default(),
             learners: LearnersMetrics::default(),
             connected_learners: ConnectedLearners::default(),
-            pulse: Pulse::default(),
             lag: ReplicationLag::default(),
             overload: Arc::default(),
             disk_space: DiskSpaceMetrics::default(),
             repair: RepairMetrics::default(),
             files: FileMetrics::default(),
-            settings: SettingsMetrics::default(),
+            full_quotas: Mutex::default(),
             own_commits: AtomicU64::new(0),
             session_ends: AtomicU64::new(0),
-            logged_bytes: AtomicU64::new(0),
         }
     }
 }
@@ -263,27 +257,13 @@ impl Metrics {
     /// The metrics of limits, volumes and repairs, which Apache does not have.
     #[must_use]
     pub fn protection_gauges(&self) -> Vec<(&'static str, u64)> {
-        [
-            self.overload.gauges(),
-            self.disk_space.gauges(),
-            self.repair.gauges(),
-            self.files.gauges(),
-            self.settings.gauges(),
-        ]
-        .concat()
+        [self.overload.gauges(), self.disk_space.gauges(), self.repair.gauges(), self.files.gauges()].concat()
     }
 
     /// What needs an operator's attention.
     #[must_use]
     pub fn warnings(&self) -> Vec<Warning> {
-        [
-            self.overload.warnings(),
-            self.disk_space.warnings(),
-            self.repair.warnings(),
-            self.files.warnings(),
-            self.settings.warnings(),
-        ]
-        .concat()
+        [self.overload.warnings(), self.disk_space.warnings(), self.repair.warnings(), self.files.warnings()].concat()
     }
 
     /// Sets all metrics to 0, for `srst`.

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::{ConnectedLearner, SettingsTrust};
-use crate::config::ProtectionKind;
+use super::ConnectedLearner;
+use crate::config::{ProtectionKind, SettingsTrust};
 use crate::time::Millis;
 use crate::wire::ids::Sid;
 

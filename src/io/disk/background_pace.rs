@@ -2,11 +2,10 @@
 //! disk and CPU.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use zkd_core::metrics::{BasicSummary, Metrics};
+use zkd_core::pulse::Pulse;
 
 /// The initial rate of background work while clients are being served.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,25 +50,25 @@ const QUIET: Duration = Duration::from_millis(100);
 /// Tells background work when to pause.
 #[derive(Clone, Debug)]
 pub struct BackgroundPace {
-    metrics: Arc<Metrics>,
+    pulse: Arc<Pulse>,
     speed: BackgroundSpeed,
     began: Instant,
-    /// The requests of clients, and the flushes of the log, when they last grew.
+    /// The requests of clients, and the bytes of the log, when they last grew.
     activity: u64,
     active_at: Instant,
     /// When the bytes so far would be complete at the throttled rate.
     due: Instant,
-    /// How much of the log's growth has been spent on unthrottled reads, as a value of [`Metrics::logged_bytes`].
+    /// How much of the log's growth has been spent on unthrottled reads, as a value of [`Pulse::logged_bytes`].
     caught_up: u64,
 }
 
 impl BackgroundPace {
     /// For work that begins `now`.
     #[must_use]
-    pub fn new(metrics: &Arc<Metrics>, speed: BackgroundSpeed, now: Instant) -> Self {
-        let caught_up = metrics.logged_bytes.load(Relaxed);
-        let activity = activity(metrics);
-        Self { metrics: Arc::clone(metrics), speed, began: now, activity, active_at: now, due: now, caught_up }
+    pub fn new(pulse: &Arc<Pulse>, speed: BackgroundSpeed, now: Instant) -> Self {
+        let caught_up = pulse.logged_bytes();
+        let activity = activity(pulse);
+        Self { pulse: Arc::clone(pulse), speed, began: now, activity, active_at: now, due: now, caught_up }
     }
 
     /// Pauses after `bytes` more were read, in short steps: growth of the log in the meantime shortens the pause.
@@ -81,7 +80,7 @@ impl BackgroundPace {
 
     /// How long to pause after `bytes` more were written or sent.
     pub fn rest_after(&mut self, bytes: usize, now: Instant) -> Duration {
-        let activity = activity(&self.metrics);
+        let activity = activity(&self.pulse);
         if activity != self.activity {
             (self.activity, self.active_at) = (activity, now);
         }
@@ -93,8 +92,7 @@ impl BackgroundPace {
         }
         let mut bytes = bytes as u64;
         if self.speed == BackgroundSpeed::CatchingUp {
-            let grown =
-                self.metrics.logged_bytes.load(Relaxed).saturating_sub(self.caught_up).min(bytes / CATCH_UP_FACTOR);
+            let grown = self.pulse.logged_bytes().saturating_sub(self.caught_up).min(bytes / CATCH_UP_FACTOR);
             self.caught_up += grown;
             bytes -= grown * CATCH_UP_FACTOR;
         }
@@ -104,25 +102,23 @@ impl BackgroundPace {
     }
 }
 
-fn activity(metrics: &Metrics) -> u64 {
-    metrics.operations().wrapping_add(metrics.basic(BasicSummary::fsynctime).count())
+fn activity(pulse: &Pulse) -> u64 {
+    pulse.requests().wrapping_add(pulse.logged_bytes())
 }
 
 #[cfg(test)]
 mod tests {
-    use zkd_core::metrics::Counter;
-
     use super::*;
 
     const PIECE: usize = 1 << 20;
 
     /// How many seconds it takes to write this many MiB, if clients send a request with each piece.
     fn seconds(mib: usize, with_clients: bool) -> f64 {
-        let (metrics, began) = (Arc::new(Metrics::default()), Instant::now());
-        let (mut pace, mut now) = (BackgroundPace::new(&metrics, BackgroundSpeed::SlowReads, began), began + QUIET);
+        let (pulse, began) = (Arc::new(Pulse::default()), Instant::now());
+        let (mut pace, mut now) = (BackgroundPace::new(&pulse, BackgroundSpeed::SlowReads, began), began + QUIET);
         for _ in 0..(mib << 20) / PIECE {
             if with_clients {
-                metrics.count(Counter::op_count_get_data, 1);
+                pulse.count_requests(1);
             }
             now += pace.rest_after(PIECE, now);
         }
@@ -140,11 +136,12 @@ mod tests {
     fn a_backup_reads_the_log_slowly_but_faster_than_it_grows() {
         // At 500 MiB/s, two pauses take half of the time in which the log grows by one response.
         for (growth_mib, factor) in [(1.0, 3.0), (20.0, 3.0), (200.0, 3.0), (500.0, 2.0)] {
-            let (metrics, began) = (Arc::new(Metrics::default()), Instant::now());
-            let (mut pace, mut now) = (BackgroundPace::new(&metrics, BackgroundSpeed::CatchingUp, began), began);
+            let (pulse, began) = (Arc::new(Pulse::default()), Instant::now());
+            let (mut pace, mut now) = (BackgroundPace::new(&pulse, BackgroundSpeed::CatchingUp, began), began);
             for _ in 0..16 * PIECE / STEP_BYTES {
-                metrics.count(Counter::op_count_set_data, 1);
-                metrics.logged_bytes.store(((now - began).as_secs_f64() * growth_mib * PIECE as f64) as u64, Relaxed);
+                pulse.count_requests(1);
+                let logged = ((now - began).as_secs_f64() * growth_mib * PIECE as f64) as u64;
+                pulse.count_logged(logged - pulse.logged_bytes());
                 now += pace.rest_after(STEP_BYTES, now);
             }
             let read_mib = 16.0 / (now - began).as_secs_f64();

@@ -32,14 +32,17 @@ pub use drain::{Departure, DepartureState, Drain, DrainPhase};
 pub use election::{ElectionPort, ElectionPortConfig};
 pub use ensemble_addresses::EnsembleAddresses;
 pub use own_connections::{OwnConnections, OwnRights};
+use parking_lot::Mutex;
 pub use quorum::{QuorumPort, QuorumPortConfig, bytes_from_leaders};
 pub use quorum_sasl::{QuorumLoginConfig, QuorumSasl, ShownLogin};
 pub use rebalance::Comebacks;
 pub use throttle::Throttles;
 use zkd_core::config::Reloadable;
+use zkd_core::database::auth::SettingsHealth;
 use zkd_core::database::pipeline::{
     AdmissionControl, ClientConnection, ClientLimits, ServerStatistics, SessionRequest, SharedDatabase, WriteRequest,
 };
+use zkd_core::pulse::Pulse;
 use zkd_core::replication::peer::Input;
 use zkd_core::time::Now;
 use zkd_core::wire::ids::ConnectionId;
@@ -113,6 +116,10 @@ pub struct ClientContext {
     pub connections: Arc<Connections>,
     /// Counters for reports.
     pub statistics: Arc<ServerStatistics>,
+    /// Whether the server makes progress.
+    pub pulse: Arc<Pulse>,
+    /// No session begins unless the shared settings are in force.
+    pub settings_health: Arc<Mutex<SettingsHealth>>,
     /// Limits for connections and requests.
     pub limits: Reloadable<ClientLimits>,
     /// The throttle for new sessions.

@@ -60,7 +60,7 @@ impl WordThread {
 
 /// Sends the response to a four-letter word and closes the connection.
 pub(super) fn send_and_close(connection: &ClientConnection, text: &str) {
-    connection.statistics().received(1);
+    connection.statistics().count_word();
     connection.statistics().sent();
     connection.interrupt(|state| state.send_text_and_close(text.as_bytes()));
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use zkd_core::metrics::SettingsTrust;
+use zkd_core::config::SettingsTrust;
 use zkd_core::operations::health::{MemberState, Trouble};
 use zkd_core::replication::peer::Mode;
 use zkd_io::net::DrainPhase;
@@ -15,8 +15,8 @@ pub(super) fn own_state(view: &ServerView) -> MemberState {
     MemberState {
         mode: role_status.mode,
         serves: role_status.serves,
-        hangs: view.metrics.pulse.hangs(view.clock.now().instant).is_some(),
-        disk_full: view.metrics.pulse.disk_is_full(),
+        hangs: view.pulse.hangs(view.clock.now().instant).is_some(),
+        disk_full: view.pulse.disk_is_full(),
         draining: drain != DrainPhase::Off,
         drain_paused: drain == DrainPhase::Paused,
         ..MemberState::default()
@@ -33,7 +33,7 @@ pub(super) struct Checks {
 impl Checks {
     /// Should the server be restarted? `view` is `None` while the server loads its data; then it should not.
     pub(super) fn live(view: Option<&ServerView>) -> Self {
-        let result = view.and_then(|view| view.metrics.pulse.hangs(view.clock.now().instant)).map_or(Ok(()), Err);
+        let result = view.and_then(|view| view.pulse.hangs(view.clock.now().instant)).map_or(Ok(()), Err);
         Self { name: "livez", results: vec![("progress", result)] }
     }
 
@@ -54,7 +54,7 @@ impl Checks {
         let drain = check(Trouble::Draining, "the server is draining; `zkd member resume` ends that");
         let mut results = Self::live(Some(view)).results;
         results.extend([("data", Ok(())), ("quorum", check(Trouble::NoLeader, no_leader)), ("disk", disk)]);
-        let is_lost = view.metrics.settings.health.lock().trust == SettingsTrust::Lost;
+        let is_lost = view.settings_health.lock().trust == SettingsTrust::Lost;
         results.extend(is_lost.then(|| ("settings", Err("the shared settings cannot be read".to_owned()))));
         results.extend(state.draining.then_some(("drain", drain)));
         Self { name: "readyz", results }
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn a_member_that_loads_or_looks_for_a_leader_lives_and_is_not_ready() {
         let looking = member_view(Mode::Looking, None);
-        looking.metrics.pulse.beat(looking.clock.now().instant, false, 0);
+        looking.pulse.beat(looking.clock.now().instant, false);
         let text = "[+]progress ok\n[+]data ok\n[-]quorum failed: the server is looking for a leader\n[+]disk ok\n\
                     readyz check failed\n";
         assert_eq!(
@@ -98,7 +98,7 @@ mod tests {
         );
         assert!(Checks::live(None).passed() && !Checks::ready(None).passed());
         let follower = member_view(Mode::Follower, None);
-        follower.metrics.pulse.beat(follower.clock.now().instant, false, 0);
+        follower.pulse.beat(follower.clock.now().instant, false);
         assert_eq!(Checks::ready(Some(&follower)).text(true).lines().last(), Some("readyz check passed"));
     }
 }

@@ -51,7 +51,10 @@ pub(super) fn member_info(view: &ServerView, reader: &PathReader) -> MemberInfo 
     let me = view.info.my_id;
     let ensemble = role_status.membership.as_ref().map(Membership::committed);
     let state = own_state(view);
-    let mut warnings = [view.disks.warnings(), view.metrics.warnings()].concat();
+    let sharing = view.settings_health.lock().clone();
+    let mut warnings = [view.disks.warnings(), view.metrics.warnings(), sharing.warnings()].concat();
+    let full_quotas = view.metrics.full_quotas.lock().clone();
+    warnings.extend(full_quotas.into_iter().map(|(name, path)| Warning::FullQuota { name, path }));
     let closed_ports = view.connections.closed_ports.lock().clone();
     warnings.extend(closed_ports.into_iter().flatten().map(|address| Warning::ClosedClientPort { address }));
     let Now { instant: now, wall } = view.clock.now();
@@ -79,7 +82,6 @@ pub(super) fn member_info(view: &ServerView, reader: &PathReader) -> MemberInfo 
         notices.push(Warning::IgnoresSecurityKey);
     }
     let lacks_inodes = *view.metrics.disk_space.last_inodes.lock() == Some(0);
-    let sharing = view.metrics.settings.health.lock().clone();
     let auth = Arc::clone(view.database.read().auth());
     let uses_generated_secret = Some(view.database.read().session_passwords().uses_generated_secret());
     // A set, because several ports often have the same certificate.
@@ -122,7 +124,7 @@ pub(super) fn member_info(view: &ServerView, reader: &PathReader) -> MemberInfo 
         unsaved_members: view.metrics.files.outdated_members(),
         uptime_seconds: now.since(view.info.started_at).as_secs(),
         version: concat!("zkd ", env!("CARGO_PKG_VERSION")).to_owned(),
-        hangs: view.metrics.pulse.hangs(now),
+        hangs: view.pulse.hangs(now),
         warnings_without_paths: Some(without_paths).filter(|texts| *texts != for_reader),
         warnings: for_reader,
         warning_kinds,

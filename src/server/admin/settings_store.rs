@@ -3,10 +3,9 @@
 use std::time::{Duration, Instant};
 
 use zkd_client::{Client, ClientError, CreateMode, Op};
-use zkd_core::config::{Config, SharedSettings};
+use zkd_core::config::{Config, SettingsTrust, SharedSettings};
 use zkd_core::database::auth::{ProtectionHistory, ProtectionVersion, SettingsInForce};
 use zkd_core::database::tree::{SettingsZnode, Tree};
-use zkd_core::metrics::SettingsTrust;
 use zkd_core::wire::proto::{AclBytes, ErrorCode};
 use zkd_io::net::OwnRights;
 use zkd_io::platform::fill_random;

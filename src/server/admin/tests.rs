@@ -106,18 +106,21 @@ pub(super) fn view_of(
         my_id,
     };
     let metrics = Arc::<Metrics>::default();
+    let pulse = Arc::clone(&database.pulse);
     let lines = format!("dataDir=/nowhere\ntickTime=2000\ninitLimit=10\nsyncLimit=5\n4lw.commands.whitelist={allowed}");
     let settings = Arc::new(zkd_core::config::Config::parse("zoo.cfg", &lines, &[]).unwrap());
     ServerView {
         info,
         settings: Arc::new(zkd_core::config::Reloadable::new(settings)),
+        settings_health: Arc::default(),
         reloader: Arc::default(),
         client_port: Arc::new(2181.into()),
         secure_address: Arc::new(zkd_core::config::Reloadable::new(None)),
         role_status: Arc::new(RwLock::new(Arc::new(role_status))),
+        pulse: Arc::clone(&pulse),
         database: Arc::new(RwLock::new(database)),
         connections: Arc::new(Connections::default()),
-        statistics: Arc::new(ServerStatistics::new(Arc::clone(&metrics))),
+        statistics: Arc::new(ServerStatistics::new(Arc::clone(&metrics), pulse)),
         throttles: Arc::new(Throttles::new(&Default::default(), Arc::default())),
         trace_mask: Arc::new(TRACE_MASK.into()),
         metrics,

@@ -5,11 +5,13 @@ use std::sync::atomic::{AtomicI32, AtomicI64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use zkd_client::admin_api::http_client::AdminUrl;
 use zkd_core::config::{Config, HostPort, Reloadable};
+use zkd_core::database::auth::SettingsHealth;
 use zkd_core::database::pipeline::{ServerStatistics, SharedDatabase};
 use zkd_core::metrics::Metrics;
+use zkd_core::pulse::Pulse;
 use zkd_core::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus, VoterTooSmall};
 use zkd_core::replication::zab::Ensemble;
 use zkd_core::time::{Instant, Millis};
@@ -69,6 +71,8 @@ pub struct ServerView {
     pub info: ServerInfo,
     /// The settings in effect.
     pub settings: Arc<Reloadable<Arc<Config>>>,
+    /// How far the shared settings are among them. The reloader replaces it after each change.
+    pub settings_health: Arc<Mutex<SettingsHealth>>,
     /// Reloads the configuration. It is set at the end of the start.
     pub reloader: Arc<OnceLock<Arc<dyn ConfigReloader>>>,
     /// `clientPort`, which a reconfiguration can change; -1 if there is none.
@@ -77,6 +81,8 @@ pub struct ServerView {
     pub secure_address: Arc<Reloadable<Option<HostPort>>>,
     /// The server's role.
     pub role_status: SharedRoleStatus,
+    /// Whether the server makes progress.
+    pub pulse: Arc<Pulse>,
     /// The tree and the watches.
     pub database: SharedDatabase,
     /// The client connections.

@@ -13,11 +13,13 @@ use crate::logging::dropped_lines;
 #[cfg(test)]
 pub(super) fn names() -> Vec<&'static str> {
     let of_protection = zkd_core::metrics::Metrics::default().protection_gauges();
-    of_protection.into_iter().map(|(name, _)| name).chain(NAMES).collect()
+    let of_settings = zkd_core::database::auth::SettingsHealth::default().gauges();
+    of_protection.into_iter().chain(of_settings).map(|(name, _)| name).chain(NAMES).collect()
 }
 
 #[cfg(test)]
-const NAMES: [&str; 14] = [
+const NAMES: [&str; 15] = [
+    "app_quotas_full",
     "failures_tolerated",
     "serving",
     "last_processed_zxid",
@@ -46,7 +48,7 @@ pub(super) fn zkd_gauges(view: &ServerView) -> Vec<(&'static str, Option<Json>)>
     let mut gauges = vec![
         ("serving", number(role_status.serves)),
         ("last_processed_zxid", Some(view.database.read().last_zxid().0.into())),
-        ("disk_full", number(view.metrics.pulse.disk_is_full())),
+        ("disk_full", number(view.pulse.disk_is_full())),
         ("data_dir_free_bytes", data.map(|space| space.free_bytes.into())),
         ("data_dir_total_bytes", data.map(|space| space.total_bytes.into())),
         ("data_log_dir_free_bytes", log.map(|space| space.free_bytes.into())),
@@ -60,6 +62,9 @@ pub(super) fn zkd_gauges(view: &ServerView) -> Vec<(&'static str, Option<Json>)>
         // Apache dropped this name in 3.6. ClickHouse recognises the leader by it.
         ("followers", (role_status.mode == Mode::Leader).then(|| followers.into())),
     ];
-    gauges.extend(view.metrics.protection_gauges().into_iter().map(|(name, value)| (name, Some(value.into()))));
+    let mut protections = view.metrics.protection_gauges();
+    protections.extend(view.settings_health.lock().gauges());
+    protections.push(("app_quotas_full", view.metrics.full_quotas.lock().len() as u64));
+    gauges.extend(protections.into_iter().map(|(name, value)| (name, Some(value.into()))));
     gauges
 }

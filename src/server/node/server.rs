@@ -37,6 +37,7 @@ use super::files::log_files::{LogFiles, log_reports};
 use super::files::member_files::MemberFiles;
 use super::integrity::disk_watch::watch_disks;
 use super::integrity::file_watch::FileWatch;
+use super::integrity::needed_files::NeededFiles;
 use super::integrity::scrubber::start_scrubbing;
 use super::memory::memory_watch::watch_memory;
 use super::oracle_file::watch_oracle;
@@ -76,6 +77,7 @@ pub struct Server {
     /// Receives the reason when the next start would not find this server's files.
     displaced: oneshot::Receiver<String>,
     disk: Arc<RealDisk>,
+    needed: Arc<NeededFiles>,
     /// `None` on a standalone server.
     election_port: Option<ElectionPort>,
     console_logins: Option<Arc<ConsoleLogins>>,
@@ -158,7 +160,7 @@ impl Server {
             history_changed: backups.history_changed(),
         };
         let task = EventLoop::new(peer, executor, data.committed_zxid, Arc::clone(&view.clock))?;
-        view.metrics.pulse.beat(view.clock.now().instant, false, 0);
+        view.pulse.beat(view.clock.now().instant, false);
         let event_loop_task = threads.event_loop.spawn(task.run(inbox));
         let reloader = start_reloader(live_settings)?;
         view.reloader.get_or_init(|| reloader);
@@ -178,6 +180,7 @@ impl Server {
             failures,
             displaced,
             disk: data.disk,
+            needed: data.needed,
             election_port,
             console_logins,
         })
@@ -237,7 +240,7 @@ impl Server {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         self.view.disks.refresh();
-        let missing = self.view.metrics.files.missing.lock().clone();
+        let missing = self.needed.missing.lock().clone();
         if let Some(reason) = displaced.or_else(|| self.view.disks.displacement()) {
             return Err(ServerError::Displaced(with_whereabouts(reason, &self.disk, missing.as_deref())));
         }

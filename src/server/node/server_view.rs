@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use zkd_core::config::Reloadable;
+use zkd_core::database::auth::SettingsHealth;
 use zkd_core::database::pipeline::{AdmissionControl, ClientLimits, ServerStatistics};
 use zkd_core::metrics::Metrics;
 use zkd_core::replication::peer::{Mode, RoleStatus};
@@ -32,7 +33,8 @@ pub(super) fn server_view(
     certificates: Vec<Arc<Tls>>,
 ) -> ServerView {
     let database = &data.database;
-    let statistics = Arc::new(ServerStatistics::new(Arc::clone(&metrics)));
+    let pulse = Arc::clone(&data.snapshots.pulse);
+    let statistics = Arc::new(ServerStatistics::new(Arc::clone(&metrics), Arc::clone(&pulse)));
     statistics.unread.limit(database.read().unread_bytes_max());
     if settings.ensemble.is_some() {
         statistics.activity.set_ensemble();
@@ -41,14 +43,15 @@ pub(super) fn server_view(
     let client_port = settings.client_address.as_ref().map_or(NO_PORT, |client| client.port.into());
     let connections = Arc::new(Connections::default());
     let applied = if settings.config.sharing.is_enabled { Some(Zxid::ZERO) } else { None };
-    metrics.settings.health.lock().applied = applied;
     ServerView {
         info: server_info(settings, started_at),
         settings: Arc::new(Reloadable::new(Arc::clone(&settings.config))),
+        settings_health: Arc::new(Mutex::new(SettingsHealth { applied, ..SettingsHealth::default() })),
         reloader: Arc::default(),
         client_port: Arc::new(AtomicI32::new(client_port)),
         secure_address: Arc::new(Reloadable::new(settings.secure_address.clone())),
         role_status: first_role_status(settings),
+        pulse,
         database: Arc::clone(database),
         connections,
         statistics,
@@ -78,6 +81,8 @@ pub(super) fn client_context(
         clock: Arc::clone(&view.clock),
         connections: Arc::clone(&view.connections),
         statistics: Arc::clone(&view.statistics),
+        pulse: Arc::clone(&view.pulse),
+        settings_health: Arc::clone(&view.settings_health),
         limits: Reloadable::new(ClientLimits::new(&settings.config)),
         throttles: Arc::clone(&view.throttles),
         admission: AdmissionControl::new(&settings.budget, &settings.config),

@@ -189,7 +189,7 @@ impl Reporter {
 }
 
 fn health(server: &ServerView) -> Health {
-    if let Some(why) = server.metrics.pulse.hangs(server.clock.now().instant) {
+    if let Some(why) = server.pulse.hangs(server.clock.now().instant) {
         return Health { hangs: true, status: format!("hangs: {why}") };
     }
     let role = match server.role_status.read().mode {
@@ -200,7 +200,7 @@ fn health(server: &ServerView) -> Health {
         Mode::Follower => "follower; serves clients",
         Mode::Observer => "observer; serves clients",
     };
-    let full = if server.metrics.pulse.disk_is_full() { "; the disk is full, so writes wait" } else { "" };
+    let full = if server.pulse.disk_is_full() { "; the disk is full, so writes wait" } else { "" };
     Health { hangs: false, status: format!("{role}{full}") }
 }
 

@@ -16,9 +16,8 @@ use anyhow::Context;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use zkd_client::admin_api::ReloadReport;
 use zkd_core::config::{Config, ConfigChanges, SettingChange};
-use zkd_core::database::auth::SettingsInForce;
+use zkd_core::database::auth::{SettingsHealth, SettingsInForce};
 use zkd_core::events::Event;
-use zkd_core::metrics::SettingsHealth;
 use zkd_io::security::tls::QuorumCredentials;
 
 use super::admin::{ConfigReloader, store_kept_settings};
@@ -106,7 +105,7 @@ impl ServerReloader {
         }
         let old = std::mem::replace(&mut layers.shared, shared);
         let health = layers.shared.health(&layers.own);
-        if config.written != before.written || health.trust != self.server.view().metrics.settings.health.lock().trust {
+        if config.written != before.written || health.trust != self.server.view().settings_health.lock().trust {
             match self.server.translate(&config) {
                 Ok(settings) => self.server.apply(&settings, health.trust),
                 Err(error) => skipped.push(error.to_string()),
@@ -127,7 +126,7 @@ impl ServerReloader {
 
     fn report(&self, health: SettingsHealth) {
         let warnings = health.warnings();
-        let known = std::mem::replace(&mut *self.server.view().metrics.settings.health.lock(), health).warnings();
+        let known = std::mem::replace(&mut *self.server.view().settings_health.lock(), health).warnings();
         for warning in warnings.iter().filter(|warning| !known.contains(warning)) {
             tracing::error!(
                 this_server = warning.text(|_| true),

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use indicatif::HumanBytes;
-use zkd_core::config::{Config, DataLimit, HIDDEN, MatchBy, NoteLevel, ServerRole, SharedSettings};
+use zkd_core::config::{Config, DataLimit, HIDDEN, MatchBy, NoteLevel, ServerRole, SettingsTrust, SharedSettings};
 use zkd_core::database::auth::{AuthConfig, SavedSettings, SessionPasswords, SettingsInForce};
 use zkd_core::database::pipeline::Database;
 use zkd_core::database::storage::Dir;
@@ -15,7 +15,7 @@ use zkd_core::database::storage::recovery::{DatabaseOrigin, recover};
 use zkd_core::database::storage::snapshot_files::list_snapshots;
 use zkd_core::database::storage::suspect_tree;
 use zkd_core::database::tree::TreeOptions;
-use zkd_core::metrics::{SettingsTrust, Warning};
+use zkd_core::metrics::Warning;
 use zkd_core::replication::peer::DatabaseLoader;
 use zkd_core::wire::ids::{SessionId, Zxid};
 use zkd_io::disk::{OpenError, ReadOnlyDisk};

@@ -22,6 +22,7 @@ mod restored_protections;
 pub mod sasl;
 mod saved_settings;
 mod session_secret;
+mod settings_health;
 mod settings_in_force;
 mod x509;
 
@@ -36,6 +37,7 @@ pub use protection_history::{ProtectionHistory, ProtectionVersion};
 pub use restored_protections::{FoundSettings, Kinship, ProtectionChoice};
 pub use saved_settings::{KeptProtections, SavedSettings};
 pub use session_secret::SessionPasswords;
+pub use settings_health::SettingsHealth;
 pub use settings_in_force::SettingsInForce;
 
 use self::sasl::{ClientLoginConfig, LoginContext, LoginExchange, SaslError};

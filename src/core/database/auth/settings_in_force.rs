@@ -12,10 +12,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{KeptProtections, ProtectionHistory, SavedSettings};
-use crate::config::{Config, ProtectionKind, SharedSettings};
+use super::{KeptProtections, ProtectionHistory, SavedSettings, SettingsHealth};
+use crate::config::{Config, ProtectionKind, SettingsTrust, SharedSettings};
 use crate::database::tree::{SettingsZnode, Tree};
-use crate::metrics::{SettingsHealth, SettingsTrust};
 use crate::wire::ids::Zxid;
 
 /// Returns the server's copy, so far `saved`, after the server has found the intact settings `stored` in its tree. `created` is

@@ -65,7 +65,7 @@ mod tests {
     #[test]
     fn every_read_is_counted_once_the_tally_is_dropped() {
         let metrics = Arc::new(Metrics::default());
-        let statistics = ServerStatistics::new(Arc::clone(&metrics));
+        let statistics = ServerStatistics::new(Arc::clone(&metrics), Arc::default());
         let mut tally = ReadTally::new(&statistics);
         let get = OpCode::GET_DATA;
         let exists = OpCode::EXISTS;

@@ -8,13 +8,17 @@ use super::activity::Activity;
 use super::unread_answers::UnreadResponses;
 use crate::database::auth::IntendedEnsemble;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter, Metrics};
+use crate::pulse::Pulse;
 use crate::time::{Instant, Millis};
 use crate::wire::proto::{EventType, OpCode, ReplyHeader};
 
 /// The statistics of a server, over all connections (ops-surface.md 1.3).
 #[derive(Debug)]
 pub struct ServerStatistics {
-    packets_received: AtomicU64,
+    /// Counts the received frames, except four-letter words.
+    pub(super) pulse: Arc<Pulse>,
+    requests_at_reset: AtomicU64,
+    words_received: AtomicU64,
     packets_sent: AtomicU64,
     /// Holds `readlatency` and `updatelatency`.
     metrics: Arc<Metrics>,
@@ -126,16 +130,18 @@ impl ReplySizes {
 
 impl Default for ServerStatistics {
     fn default() -> Self {
-        Self::new(Arc::default())
+        Self::new(Arc::default(), Arc::default())
     }
 }
 
 impl ServerStatistics {
     /// New statistics. Latencies are stored in `metrics`.
     #[must_use]
-    pub fn new(metrics: Arc<Metrics>) -> Self {
+    pub fn new(metrics: Arc<Metrics>, pulse: Arc<Pulse>) -> Self {
         Self {
-            packets_received: AtomicU64::new(0),
+            pulse,
+            requests_at_reset: AtomicU64::new(0),
+            words_received: AtomicU64::new(0),
             packets_sent: AtomicU64::new(0),
             metrics,
             latency_min_ms: AtomicU64::new(u64::MAX),
@@ -157,14 +163,9 @@ impl ServerStatistics {
         }
     }
 
-    /// Whether the log waits for space.
-    pub(super) fn is_disk_full(&self) -> bool {
-        self.metrics.pulse.disk_is_full()
-    }
-
-    /// Counts received frames. Returns how many there were before.
-    pub fn received(&self, packets: u64) -> u64 {
-        self.packets_received.fetch_add(packets, Relaxed)
+    /// Counts a received four-letter word.
+    pub fn count_word(&self) {
+        self.words_received.fetch_add(1, Relaxed);
     }
 
     /// Counts a reply of `bytes` bytes. `kind` selects the latency metric, of reads or of updates; `None` for out-of-order
@@ -271,7 +272,7 @@ impl ServerStatistics {
     /// Received frames.
     #[must_use]
     pub fn packets_received(&self) -> u64 {
-        self.packets_received.load(Relaxed)
+        self.pulse.requests().saturating_sub(self.requests_at_reset.load(Relaxed)) + self.words_received.load(Relaxed)
     }
 
     /// Sent frames.
@@ -317,7 +318,8 @@ impl ServerStatistics {
 
     /// `srst`: resets the statistics. If the metrics are reset as well, that has to be done first.
     pub fn reset(&self) {
-        self.packets_received.store(0, Relaxed);
+        self.requests_at_reset.store(self.pulse.requests(), Relaxed);
+        self.words_received.store(0, Relaxed);
         self.packets_sent.store(0, Relaxed);
         self.latency_min_ms.store(u64::MAX, Relaxed);
         self.latency_max_ms.store(0, Relaxed);
@@ -442,7 +444,7 @@ mod tests {
     #[test]
     fn latencies_count_reads_and_updates_since_the_last_reset() {
         let metrics = Arc::new(Metrics::default());
-        let statistics = ServerStatistics::new(Arc::clone(&metrics));
+        let statistics = ServerStatistics::new(Arc::clone(&metrics), Arc::default());
         let told = || {
             let Latency { min_ms, mean_ms, max_ms } = statistics.latency();
             (min_ms, mean_ms, max_ms)

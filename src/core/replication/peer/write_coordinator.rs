@@ -74,6 +74,7 @@ impl WriteCoordinator {
                 sessions.track(now, id, timeout).is_inherited = true;
             }
             let mut prepare = TxnPreparer::new(peer.config.prepare(), database.tree(), last);
+            prepare.pulse = Arc::clone(&database.pulse);
             apply_limits(peer, &mut prepare, database.tree());
             prepare
         };

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use zkd_core::metrics::Metrics;
 use zkd_core::replication::peer::{Input, StateMachine};
 use zkd_core::time::Millis;
 use zkd_core::wire::proto::OpCode;
@@ -112,17 +111,16 @@ fn sessions_with_many_ephemerals_expire_in_smaller_slices() {
 /// The end of a session is one txn. Other members are told that this server lives for as long as that count moves.
 #[test]
 fn the_end_of_a_session_shows_progress_while_it_is_prepared_and_while_it_is_applied() {
-    let metrics = Arc::<Metrics>::default();
-    let server = &mut Server::with(|config| config.metrics = Arc::clone(&metrics));
-    server.database.write().set_metrics(&metrics);
+    let server = &mut Server::new();
+    let pulse = Arc::clone(&server.database.read().pulse);
     let mut client = server.connect();
     client.frames_of_connect();
     create_all(server, &mut client, (0..100).map(|number| format!("/{number}")), EPHEMERAL);
-    let before = metrics.pulse.steps();
+    let before = pulse.steps();
     client.write(server, OpCode::CLOSE_SESSION, &[]);
-    assert_eq!(metrics.pulse.steps(), before + 100);
+    assert_eq!(pulse.steps(), before + 100);
     server.flush();
-    assert_eq!(metrics.pulse.steps(), before + 200);
+    assert_eq!(pulse.steps(), before + 200);
     server.give(Input::Tick);
-    assert_eq!(metrics.pulse.steps(), before + 200, "a server that does no work shows no progress");
+    assert_eq!(pulse.steps(), before + 200, "a server that does no work shows no progress");
 }

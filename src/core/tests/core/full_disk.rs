@@ -23,7 +23,7 @@ fn with_full_disk() -> (Server, Client, Client) {
     let mut holder = connect(&mut server);
     let other = connect(&mut server);
     assert_eq!(holder.call(&mut server, OpCode::CREATE, &create("/lock", EPHEMERAL)).1, ErrorCode::OK);
-    server.metrics.pulse.set_disk_full(true);
+    server.database.read().pulse.set_disk_full(true);
     server.give(Input::DiskFull { is_full: true });
     (server, holder, other)
 }

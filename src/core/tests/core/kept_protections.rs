@@ -4,12 +4,11 @@
 //! The model is an ensemble of three whose database has only the shared settings. Every decision is made by the server's own code.
 
 use fastrand::Rng;
-use zkd_core::config::{Config, SharedSettings};
+use zkd_core::config::{Config, SettingsTrust, SharedSettings};
 use zkd_core::database::auth::{
     FoundSettings, Kinship, ProtectionChoice, ProtectionVersion, SavedSettings, SettingsInForce,
 };
 use zkd_core::database::tree::{SettingsZnode, Tree, TreeOptions};
-use zkd_core::metrics::SettingsTrust;
 use zkd_core::wire::ids::{Epoch, RESTORE_EPOCH_STEP, SessionId, Zxid};
 use zkd_core::wire::proto::{AclBytes, OpCode};
 use zkd_core::wire::txn::{CreateKind, CreateTxn, SetDataTxn, Txn, TxnHeader};

@@ -198,7 +198,8 @@ impl Server {
 
     pub(crate) fn greet_unflushed(&mut self, request: SessionRequest) -> Client {
         self.connections += 1;
-        let statistics = Arc::new(ServerStatistics::new(Arc::clone(&self.metrics)));
+        let pulse = Arc::clone(&self.database.read().pulse);
+        let statistics = Arc::new(ServerStatistics::new(Arc::clone(&self.metrics), pulse));
         let client = ClientConnection::new(
             ConnectionId(self.connections),
             ([127, 0, 0, 1], 1).into(),

@@ -63,7 +63,7 @@ impl ConnectionIo {
             self.is_counted |= self.request_session(&frame, now.instant);
         }
         let frames = outcome.frames + outcome.overtaking_pings;
-        let before = if frames > 0 { self.context.statistics.received(frames) } else { 0 };
+        let before = if frames > 0 { self.context.pulse.count_requests(frames) } else { 0 };
         if !outcome.writes.is_empty() {
             self.group.queue_writes(outcome.writes);
         } else if before.div_ceil(MEASURED_EVERY) != (before + outcome.frames).div_ceil(MEASURED_EVERY) {
@@ -93,7 +93,7 @@ impl ConnectionIo {
         let (connections, database) = (&self.context.connections, &*self.context.database.read());
         let is_action = is_operator_action(self.connection.lock().identities());
         let is_serving = self.context.serving.load(Relaxed)
-            && self.context.throttles.metrics.settings.admits(SettingsZnode::zxid_in(database.tree()), is_action);
+            && self.context.settings_health.lock().admits(SettingsZnode::zxid_in(database.tree()), is_action);
         let has_room = !connections.is_surplus(self.connection.id)
             || is_serving && connections.admit_surplus(&self.connection, database, frame, now);
         let state = &mut *self.connection.lock();

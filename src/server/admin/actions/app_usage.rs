@@ -33,7 +33,7 @@ pub(in super::super) async fn list(call: &ActionCall, _: ListApps) -> ApiResult<
             *count = (count.0 + 1, count.1 + after.saturating_sub(before));
         }
     }
-    let (mut applications, full_quotas) = (Vec::new(), view.metrics.settings.full_quotas.lock().clone());
+    let (mut applications, full_quotas) = (Vec::new(), view.metrics.full_quotas.lock().clone());
     for (name, rule) in &auth.confinement.config.rules {
         let (sessions, requests) = counts.remove(name).unwrap_or_default();
         let (violations, recent_violation) = view.metrics.overload.violations.lock().get(name).cloned().unzip();

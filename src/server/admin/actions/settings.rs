@@ -11,13 +11,12 @@ use zkd_client::admin_api::{
 };
 use zkd_core::config::{
     AppMode, AppRule, CheckedValue, Config, Key, ProtectionKind, RevokedIdentity, SessionSecret, SettingOrigin,
-    SharedSettings, ValueContext, has_secret, without_secrets,
+    SettingsTrust, SharedSettings, ValueContext, has_secret, without_secrets,
 };
 use zkd_core::database::auth::{SessionPasswords, SettingsInForce};
 use zkd_core::database::pipeline::audit_action;
 use zkd_core::database::tree::SettingsZnode;
 use zkd_core::events::Event;
-use zkd_core::metrics::SettingsTrust;
 use zkd_core::wire::ids::{Sid, Zxid};
 use zkd_io::security::tls::OwnCertificate;
 

@@ -129,7 +129,7 @@ fn nothing_to_download(call: &HttpCall<'_>, failure: &BackupCommandError) -> Api
 }
 
 fn pace(admin: &Admin, speed: BackgroundSpeed) -> BackgroundPace {
-    BackgroundPace::new(&admin.view.metrics, speed, Instant::now())
+    BackgroundPace::new(&admin.view.pulse, speed, Instant::now())
 }
 
 fn failed(admin: &Admin, route: &AdminRoute, counter: Counter, failure: &BackupCommandError) -> HttpResult {

@@ -1,17 +1,17 @@
 //! The thread that watches the space on a server's volumes, and carries out the decisions of [`SpaceFacts`].
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
+use parking_lot::Mutex;
 use zkd_core::config::Compression;
 use zkd_core::database::pipeline::SharedDatabase;
 use zkd_core::database::storage::log_files::{files_from, list_logs};
 use zkd_core::database::storage::retention::SNAPSHOTS_MIN;
 use zkd_core::database::tree::RECORD_BYTES;
-use zkd_core::metrics::Metrics;
 use zkd_core::operations::purge::{LastAttempt, PurgeSteps, is_committed, old_files};
+use zkd_core::pulse::Pulse;
 use zkd_core::replication::peer::LogProgress;
 use zkd_core::time::{self, Millis};
 use zkd_core::wire::ids::Zxid;
@@ -22,7 +22,7 @@ use super::space_plan::SpaceFacts;
 use super::space_warnings::SpaceWarnings;
 use crate::node::config::settings::ServerSettings;
 use crate::node::event_loop::EventLoopHandle;
-use crate::node::files::snapshot_writer::SnapshotTask;
+use crate::node::files::snapshot_writer::{SnapshotTask, SpacePressure};
 
 /// What a snapshot has for each session: its id and its timeout.
 const SESSION_BYTES: u64 = 8 + 4;
@@ -47,7 +47,8 @@ struct EmptyLog {
 pub(super) struct SpaceKeeper {
     disk: Arc<RealDisk>,
     database: SharedDatabase,
-    metrics: Arc<Metrics>,
+    pulse: Arc<Pulse>,
+    space: Arc<Mutex<SpacePressure>>,
     event_loop: EventLoopHandle,
     is_compressed: bool,
     /// `None` without autopurge.
@@ -61,7 +62,7 @@ pub(super) struct SpaceKeeper {
     empty_log: Option<EmptyLog>,
     /// The log gets the space of the reserve, because only a commit can make old files removable.
     yields_reserve: bool,
-    /// [`Metrics::logged_bytes`] at the last check.
+    /// [`Pulse::logged_bytes`] at the last check.
     logged_bytes: u64,
     warnings: SpaceWarnings,
 }
@@ -71,7 +72,8 @@ impl SpaceKeeper {
         Self {
             disk: Arc::clone(&snapshots.disk),
             database: Arc::clone(&snapshots.database),
-            metrics: Arc::clone(&snapshots.metrics),
+            pulse: Arc::clone(&snapshots.pulse),
+            space: Arc::clone(&snapshots.space),
             event_loop: event_loop.clone(),
             is_compressed: snapshots.compression != Compression::Plain,
             purge_interval: settings.config.purge_interval,
@@ -154,10 +156,10 @@ impl SpaceKeeper {
             return Ok(IDLE_INTERVAL);
         };
         let stays_unwritten = self.track_empty_log(usage.files.next_log, began);
-        let log_waits = facts.log_may_be_full() && (stays_unwritten || self.metrics.pulse.disk_is_full());
+        let log_waits = facts.log_may_be_full() && (stays_unwritten || self.pulse.disk_is_full());
         let is_short = log_waits || facts.is_short();
-        self.metrics.disk_space.log_limit_bytes.store(limit, Relaxed);
-        self.metrics.disk_space.is_short.store(is_short, Relaxed);
+        self.space.lock().log_limit_bytes = limit;
+        self.space.lock().is_short = is_short;
 
         // Only a leader can tell a member that a snapshot is committed, and it looks for one only once its log is written.
         let awaits_commit =
@@ -169,7 +171,7 @@ impl SpaceKeeper {
             self.reserve_freed_space(progress);
             return Ok(Duration::ZERO);
         }
-        if awaits_commit && has_autopurge && log_waits && self.metrics.pulse.disk_is_full() {
+        if awaits_commit && has_autopurge && log_waits && self.pulse.disk_is_full() {
             self.yields_reserve = true;
         }
         self.shrink_reserve(&facts);
@@ -179,10 +181,10 @@ impl SpaceKeeper {
             self.begin_snapshot(newest)?;
         }
         let retains_all = usage.files.snapshots.len() >= self.keep;
-        self.warnings.update(&facts, retains_all);
-        self.metrics.disk_space.reserve_bytes.store(self.disk.reserve().bytes(), Relaxed);
+        self.space.lock().lacks_snapshot_room = !facts.snapshot_fits();
+        self.warnings.update(&facts, retains_all, self.disk.reserve().bytes());
 
-        let logged_bytes = self.metrics.logged_bytes.load(Relaxed);
+        let logged_bytes = self.pulse.logged_bytes();
         let has_logged = logged_bytes != self.logged_bytes;
         self.logged_bytes = logged_bytes;
         let begins_log = self.empty_log.is_some() && !stays_unwritten;

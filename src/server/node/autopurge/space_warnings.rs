@@ -47,8 +47,9 @@ impl SpaceWarnings {
     }
 
     /// `retains_all`: there are as many snapshots as `autopurge.snapRetainCount` asks for.
-    pub(super) fn update(&mut self, facts: &SpaceFacts, retains_all: bool) {
+    pub(super) fn update(&mut self, facts: &SpaceFacts, retains_all: bool, reserve_bytes: u64) {
         let metrics = &self.metrics.disk_space;
+        metrics.reserve_bytes.store(reserve_bytes, Relaxed);
         if facts.needs_purge() && self.needs_purge.is_due() {
             tracing::warn!(
                 free_bytes = facts.log_volume.free.min(facts.snapshot_volume.free),

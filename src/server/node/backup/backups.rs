@@ -120,7 +120,7 @@ impl ServerBackups {
                 Arc::clone(&data.disk),
                 Arc::clone(&data.log_index),
                 event_loop.clone(),
-                Arc::clone(&view.metrics),
+                Arc::clone(&view.pulse),
                 settings.recovery.body_bytes_max,
             ),
             history_changed: Arc::default(),

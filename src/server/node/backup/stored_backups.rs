@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use zkd_core::database::storage::snapshot_files::{list_snapshots, looks_complete};
 use zkd_core::database::storage::txn_log::{LogError, LogFault};
 use zkd_core::database::storage::txns_after::{KnownHistory, LogPart, TxnsAfter, find_txns_after};
-use zkd_core::metrics::Metrics;
+use zkd_core::pulse::Pulse;
 use zkd_core::replication::peer::HistoryExtent;
 use zkd_core::wire::ids::Zxid;
 use zkd_io::disk::{BackgroundPace, BackgroundSpeed, Directory, RealDisk, ReportingDisk};
@@ -26,7 +26,7 @@ const SLOW_SEARCH_MAX: Duration = Duration::from_secs(15);
 pub(crate) struct StoredBackups {
     disk: Arc<RealDisk>,
     event_loop: EventLoopHandle,
-    metrics: Arc<Metrics>,
+    pulse: Arc<Pulse>,
     body_bytes_max: usize,
     index: Arc<LogIndex>,
 }
@@ -36,10 +36,10 @@ impl StoredBackups {
         disk: Arc<RealDisk>,
         index: Arc<LogIndex>,
         event_loop: EventLoopHandle,
-        metrics: Arc<Metrics>,
+        pulse: Arc<Pulse>,
         body_bytes_max: usize,
     ) -> Self {
-        Self { disk, event_loop, metrics, body_bytes_max, index }
+        Self { disk, event_loop, pulse, body_bytes_max, index }
     }
 
     /// Opens the snapshot of this zxid, or the newest one.
@@ -107,7 +107,7 @@ impl StoredBackups {
     /// The disk, with throttled reads. The log is not in the page cache, so a search competes with its flushes for the disk.
     fn throttled_disk(&self) -> ReportingDisk<'_> {
         let began = Instant::now();
-        let mut pace = BackgroundPace::new(&self.metrics, BackgroundSpeed::CatchingUp, began);
+        let mut pace = BackgroundPace::new(&self.pulse, BackgroundSpeed::CatchingUp, began);
         ReportingDisk::new(&*self.disk, move |bytes| {
             if began.elapsed() < SLOW_SEARCH_MAX {
                 pace.sleep_after(bytes);

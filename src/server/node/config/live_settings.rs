@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use zkd_core::config::{AcceptedLogins, Config, DynamicConfig, HostResources, QuorumSaslConfig};
+use zkd_core::config::{AcceptedLogins, Config, DynamicConfig, HostResources, QuorumSaslConfig, SettingsTrust};
 use zkd_core::database::auth::sasl::{SaslLogins, SaslMechanism};
 use zkd_core::database::pipeline::ClientLimits;
-use zkd_core::metrics::SettingsTrust;
 use zkd_core::replication::peer::{Input, ReloadedSettings};
 use zkd_core::wire::ids::SessionId;
 use zkd_io::disk::Directory;

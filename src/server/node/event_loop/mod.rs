@@ -294,7 +294,7 @@ impl EventLoop {
     /// Runs the file `queries`, wakes backups and updates `committedZxid`, as far as the queued work on files is done. Returns when
     /// `committedZxid` is due again.
     fn run_work_that_awaits_files(&mut self, queries: &mut Vec<PeerQuery>) -> Option<time::Instant> {
-        if !queries.is_empty() && (self.executor.files.is_idle() || self.executor.metrics.pulse.disk_is_full()) {
+        if !queries.is_empty() && (self.executor.files.is_idle() || self.executor.clients.pulse.disk_is_full()) {
             for query in queries.drain(..) {
                 query(&mut self.peer);
             }
@@ -309,11 +309,9 @@ impl EventLoop {
 
     /// Records a heartbeat for the probes, with the progress of the log thread.
     fn record_heartbeat(&self, now: time::Instant) {
-        let metrics = &self.executor.metrics;
-        let flushed = metrics.basic(BasicSummary::sync_processor_batch_size).sum();
         let files = &self.executor.files;
         let disk_has_work = !files.is_idle() || files.waiting_bytes() > 0;
-        metrics.pulse.beat(now, disk_has_work, flushed);
+        self.executor.clients.pulse.beat(now, disk_has_work);
     }
 
     /// Wakes backups that wait for the next txn, if there is one.
@@ -345,8 +343,8 @@ impl EventLoop {
         }
         if let Some(began) = began {
             let each_ms = millis(began.elapsed()) / self.prepared;
-            let metric = self.executor.metrics.basic(BasicSummary::proposal_process_time);
-            metric.add_times(each_ms, std::mem::take(&mut self.prepared));
+            let prepared = std::mem::take(&mut self.prepared);
+            self.executor.metrics.basic(BasicSummary::proposal_process_time).add_times(each_ms, prepared);
         }
     }
 
@@ -362,12 +360,12 @@ impl EventLoop {
 /// busy with one long txn, but not one that hangs (rule F5 of docs/internals/replication.md).
 fn heartbeats_while_busy(executor: &OutputExecutor) -> impl FnMut() + Send + 'static {
     let signs_of_life = executor.ensemble.as_ref().map(|ensemble| ensemble.quorum.signs_of_life());
-    let metrics = Arc::clone(&executor.metrics);
+    let pulse = Arc::clone(&executor.clients.pulse);
     let mut last_iteration_at = time::Instant::ORIGIN;
     let mut last_steps = 0;
     move || {
-        let iteration_at = metrics.pulse.now();
-        let steps = metrics.pulse.steps();
+        let iteration_at = pulse.now();
+        let steps = pulse.steps();
         // Steps from an earlier iteration of the loop do not show that it still works.
         let is_working = iteration_at == last_iteration_at && steps != last_steps;
         if is_working && let Some(signs_of_life) = &signs_of_life {

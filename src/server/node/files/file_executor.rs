@@ -44,7 +44,7 @@ impl FileExecutor {
     }
 
     fn try_to_carry_out(&mut self, output: Output) -> anyhow::Result<()> {
-        let pulse = &self.snapshots.metrics.pulse;
+        let pulse = &self.snapshots.pulse;
         match output {
             Output::Append(txns) => self.log.append(txns),
             Output::RollLog => self.log.roll(),
@@ -100,7 +100,7 @@ impl FileExecutor {
     ) -> Result<(), E> {
         let write = || self.kept.while_writing(self.log.disk.snapshot_dir(), name, &write);
         let wait =
-            SpaceWait { metrics: &self.snapshots.metrics, event_loop: &self.event_loop, what: name, may_fit: &|| true };
+            SpaceWait { pulse: &self.snapshots.pulse, event_loop: &self.event_loop, what: name, may_fit: &|| true };
         wait.repeat(write, |error| self.is_member && is_full(error))
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use parking_lot::{Condvar, Mutex};
-use zkd_core::metrics::Metrics;
+use zkd_core::pulse::Pulse;
 use zkd_core::replication::peer::{FileWork, Input, Output};
 use zkd_io::memory::free_pages;
 
@@ -21,7 +21,7 @@ const FULL_DISK_CHECK: Duration = Duration::from_millis(100);
 pub(crate) struct FileQueue {
     shared: Arc<SharedFiles>,
     to_thread: Sender<Output>,
-    metrics: Arc<Metrics>,
+    pulse: Arc<Pulse>,
 }
 
 struct SharedFiles {
@@ -42,7 +42,7 @@ impl FileQueue {
     /// Starts the thread.
     pub(crate) fn start(executor: FileExecutor) -> io::Result<Self> {
         let event_loop = executor.event_loop.clone();
-        let metrics = Arc::clone(&executor.snapshots.metrics);
+        let pulse = Arc::clone(&executor.snapshots.pulse);
         let shared =
             Arc::new(SharedFiles { executor: Mutex::new(executor), queued: Mutex::default(), idle: Condvar::new() });
         let (to_thread, outputs) = channel();
@@ -63,7 +63,7 @@ impl FileQueue {
                 }
             }
         })?;
-        Ok(Self { shared, to_thread, metrics })
+        Ok(Self { shared, to_thread, pulse })
     }
 
     pub(crate) fn carry_out(&self, output: Output) {
@@ -102,7 +102,7 @@ impl FileQueue {
     /// Finishes all work and the log. Returns false if some of it waits for space, or has failed.
     pub(crate) fn finish(&self) -> bool {
         while !self.wait_until_idle(FULL_DISK_CHECK) {
-            if self.metrics.pulse.disk_is_full() {
+            if self.pulse.disk_is_full() {
                 return false;
             }
         }

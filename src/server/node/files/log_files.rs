@@ -261,6 +261,7 @@ pub(crate) fn log_reports(
 ) -> LogReports {
     let slow_ms = settings.log.fsync_warning_ms;
     let metrics = Arc::clone(&view.metrics);
+    let pulse = Arc::clone(&view.pulse);
     let statistics = Arc::clone(&view.statistics);
     let last_logged = Arc::clone(&data.last_logged);
     let index = Arc::clone(&data.log_index);
@@ -273,7 +274,7 @@ pub(crate) fn log_reports(
             if let Some(position) = position {
                 index.note_written(position);
             }
-            metrics.logged_bytes.fetch_add(bytes as u64, Relaxed);
+            pulse.count_logged(bytes as u64);
             last_logged.note_logged(durable.zxid());
             needed.note_logged(&*disk, durable.zxid(), new_file);
             if new_file.is_some() {
@@ -285,26 +286,26 @@ pub(crate) fn log_reports(
                 statistics.slow_flushes.fetch_add(1, Relaxed);
             }
             if took > SLOW_FLUSH {
-                statistics.activity.note_slow_flush(metrics.pulse.now(), Millis::from_duration(took));
+                statistics.activity.note_slow_flush(pulse.now(), Millis::from_duration(took));
             }
             metrics.sample(BasicSummary::sync_processor_batch_size, txns as u64);
             for WaitedTxns { txns, time } in waited {
-                let queue_time = metrics.advanced(AdvancedSummary::sync_processor_queue_time_ms);
-                queue_time.add_times(millis(time), txns as u64);
-                let total_time = metrics.advanced(AdvancedSummary::sync_processor_queue_and_flush_time_ms);
-                total_time.add_times(millis(time + took), txns as u64);
+                let queue_time = AdvancedSummary::sync_processor_queue_time_ms;
+                metrics.advanced(queue_time).add_times(millis(time), txns as u64);
+                let total_time = AdvancedSummary::sync_processor_queue_and_flush_time_ms;
+                metrics.advanced(total_time).add_times(millis(time + took), txns as u64);
             }
             event_loop.send(Input::Durable(durable));
         }
         LogReport::SizeLimit(_) => event_loop.send(Input::LogFileFull),
         LogReport::Full(reason) => {
             tracing::error!(reason, "the disk is full: writes wait until there is space again");
-            metrics.pulse.set_disk_full(true);
+            pulse.set_disk_full(true);
             event_loop.send(Input::DiskFull { is_full: true });
         }
         LogReport::SpaceAgain => {
             tracing::warn!("there is space on the disk again: accepting writes");
-            metrics.pulse.set_disk_full(false);
+            pulse.set_disk_full(false);
             event_loop.send(Input::DiskFull { is_full: false });
         }
         LogReport::Failed(reason) => {

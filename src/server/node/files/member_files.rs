@@ -19,6 +19,8 @@ pub(crate) struct MemberFiles {
     /// The members that the files should contain.
     wanted: Membership,
     saved: SavedMembers,
+    /// Why the last write has failed.
+    unsaved: Option<UnsavedMembers>,
     metrics: Arc<Metrics>,
     kept: Arc<KeptFiles>,
 }
@@ -38,7 +40,7 @@ impl MemberFiles {
             kept.keep_configuration(dynamic);
         }
         let saved = SavedMembers::new(config, me, &membership, dynamic);
-        let mut files = Self { wanted: membership, saved, metrics, kept };
+        let mut files = Self { wanted: membership, saved, unsaved: None, metrics, kept };
         files.save();
         files
     }
@@ -51,7 +53,7 @@ impl MemberFiles {
 
     /// Writes what could not be written before.
     pub(crate) fn retry(&mut self) {
-        if self.metrics.files.unsaved.lock().is_some() {
+        if self.unsaved.is_some() {
             self.save();
         }
     }
@@ -71,13 +73,14 @@ impl MemberFiles {
     }
 
     /// Logs only what is new, because a failed write is repeated every second.
-    fn report(&self, saved: anyhow::Result<()>) {
+    fn report(&mut self, saved: anyhow::Result<()>) {
         let is_outdated = !self.saved.committed().servers().eq(self.wanted.committed().servers());
         let unsaved = saved.err().map(|error| UnsavedMembers { reason: format!("{error:#}"), is_outdated });
-        let before = std::mem::replace(&mut *self.metrics.files.unsaved.lock(), unsaved.clone());
-        if before == unsaved {
+        if self.unsaved == unsaved {
             return;
         }
+        self.unsaved.clone_from(&unsaved);
+        self.metrics.files.unsaved.lock().clone_from(&unsaved);
         match unsaved {
             Some(UnsavedMembers { reason, .. }) => tracing::error!(
                 "cannot save the ensemble's membership: {reason}; make the file and its directory writable for this server"

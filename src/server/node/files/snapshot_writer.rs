@@ -1,10 +1,10 @@
 //! Writes snapshots of the database while the server keeps serving.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 use std::{io, thread};
 
+use parking_lot::Mutex;
 use zkd_core::config::Compression;
 use zkd_core::database::pipeline::SharedDatabase;
 use zkd_core::database::storage::Durable;
@@ -14,6 +14,7 @@ use zkd_core::database::storage::snapshot_files::SnapshotFile;
 use zkd_core::database::tree::WalkProgress;
 use zkd_core::events::Event;
 use zkd_core::metrics::{BasicSummary, Counter, Metrics};
+use zkd_core::pulse::Pulse;
 use zkd_core::replication::peer::{Input, SnapshotStart};
 use zkd_core::wire::ids::Zxid;
 use zkd_io::disk::{BackgroundPace, BackgroundSpeed, PieceSize, RealDisk, is_out_of_space};
@@ -23,6 +24,7 @@ use super::last_logged::LastLoggedFile;
 use super::space_wait::SpaceWait;
 use crate::node::clock::millis;
 use crate::node::event_loop::EventLoopHandle;
+use crate::node::integrity::needed_files::NeededFiles;
 
 /// How many bytes of the tree are encoded under one shared lock. Txns are not applied meanwhile.
 const STEP_BYTES: usize = 16 * 1024;
@@ -32,6 +34,24 @@ const LOG_SLACK_BYTES: u64 = 64 << 20;
 /// [`LOG_SLACK_BYTES`] grows by one byte for this many bytes of the snapshot that are written.
 const LOG_FACTOR: u64 = 8;
 
+/// What the free space means for snapshots. The thread that watches the volumes keeps it up to date.
+#[derive(Debug, Default)]
+pub(crate) struct SpacePressure {
+    /// The free space calls for a snapshot after this many bytes of txns; 0 until that is known.
+    pub(crate) log_limit_bytes: u64,
+    /// The log is waiting for space, or soon will be.
+    pub(crate) is_short: bool,
+    pub(crate) lacks_snapshot_room: bool,
+}
+
+impl SpacePressure {
+    /// Whether a snapshot must go on at full speed, now that `logged_bytes` were logged since it began. Until it is complete, no
+    /// log can be purged.
+    const fn snapshot_is_urgent(&self, logged_bytes: u64) -> bool {
+        self.is_short || (self.log_limit_bytes > 0 && logged_bytes > self.log_limit_bytes / 8)
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotTask {
     pub(crate) disk: Arc<RealDisk>,
@@ -40,6 +60,9 @@ pub(crate) struct SnapshotTask {
     /// `zookeeper.serializeLastProcessedZxid.enabled`.
     pub(crate) last_zxid: bool,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) pulse: Arc<Pulse>,
+    pub(crate) space: Arc<Mutex<SpacePressure>>,
+    pub(crate) needed: Arc<NeededFiles>,
     pub(crate) last_logged: Arc<LastLoggedFile>,
 }
 
@@ -93,8 +116,8 @@ impl SnapshotTask {
             Some(start) => self.write(start, BackgroundSpeed::Normal),
             None => self.write_unchanging(start.zxid),
         };
-        let may_fit = &|| !self.metrics.disk_space.lacks_snapshot_room.load(Relaxed);
-        let wait = SpaceWait { metrics: &self.metrics, event_loop, what: "a snapshot of its new database", may_fit };
+        let may_fit = &|| !self.space.lock().lacks_snapshot_room;
+        let wait = SpaceWait { pulse: &self.pulse, event_loop, what: "a snapshot of its new database", may_fit };
         wait.repeat(write, |error| start.blocks_txns && is_full(error))
     }
 
@@ -136,14 +159,12 @@ impl SnapshotTask {
     fn write(&self, start: &SnapshotStart, speed: BackgroundSpeed) -> io::Result<u64> {
         let file = SnapshotFile::new(start.zxid, self.compression);
         let trailer = Trailer { digest: start.digest, last_zxid: self.last_zxid.then_some(start.zxid) };
-        let mut pace = BackgroundPace::new(&self.metrics, speed, Instant::now());
-        let logged_before = self.metrics.logged_bytes.load(Relaxed);
+        let mut pace = BackgroundPace::new(&self.pulse, speed, Instant::now());
+        let logged_before = self.pulse.logged_bytes();
         let is_urgent = |written: u64| {
-            let logged = self.metrics.logged_bytes.load(Relaxed).saturating_sub(logged_before);
+            let logged = self.pulse.logged_bytes().saturating_sub(logged_before);
             let logged_max = LOG_SLACK_BYTES + written / LOG_FACTOR;
-            logged > logged_max
-                || self.metrics.disk_space.snapshot_is_urgent(logged)
-                || self.metrics.files.missing.lock().is_some()
+            logged > logged_max || self.space.lock().snapshot_is_urgent(logged) || self.needed.missing.lock().is_some()
         };
         let piece_size = if start.blocks_txns { PieceSize::Large } else { PieceSize::Small };
         self.disk.replace_snapshot(&file.name, piece_size, &mut |out| {

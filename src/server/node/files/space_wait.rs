@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use zkd_core::metrics::Metrics;
+use zkd_core::pulse::Pulse;
 use zkd_core::replication::peer::Input;
 
 use crate::node::event_loop::EventLoopHandle;
@@ -14,7 +14,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) struct SpaceWait<'a> {
-    pub(crate) metrics: &'a Metrics,
+    pub(crate) pulse: &'a Pulse,
     pub(crate) event_loop: &'a EventLoopHandle,
     /// Describes the file in the log message.
     pub(crate) what: &'a str,
@@ -54,7 +54,7 @@ impl SpaceWait<'_> {
     }
 
     fn report_full(&self, is_full: bool) {
-        self.metrics.pulse.set_disk_full(is_full);
+        self.pulse.set_disk_full(is_full);
         self.event_loop.send(Input::DiskFull { is_full });
     }
 }

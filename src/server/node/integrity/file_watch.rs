@@ -228,7 +228,8 @@ impl FileWatcher {
     }
 
     fn report(&self, missing: Option<&str>) {
-        let before = std::mem::replace(&mut *self.metrics.files.missing.lock(), missing.map(str::to_owned));
+        *self.metrics.files.missing.lock() = missing.map(str::to_owned);
+        let before = std::mem::replace(&mut *self.needed.missing.lock(), missing.map(str::to_owned));
         match (before, missing) {
             (None, Some(name)) => self.warn(name),
             (Some(_), None) => tracing::info!("the files are complete again"),

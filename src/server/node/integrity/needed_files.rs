@@ -23,6 +23,8 @@ pub(crate) struct NeededFiles {
     /// The logs that have begun since the last check. The log thread must not wait for that check.
     new_logs: Mutex<Logs>,
     last_logged: AtomicI64,
+    /// The file or directory that the last check has missed, and that is not replaced yet.
+    pub(crate) missing: Mutex<Option<String>>,
 }
 
 /// The newest snapshot, and the logs after it.
@@ -47,7 +49,12 @@ pub(crate) struct MissingFile {
 impl NeededFiles {
     /// The files become known with the first check.
     pub(crate) fn new(last_logged: Zxid) -> Self {
-        Self { known: Mutex::default(), new_logs: Mutex::default(), last_logged: last_logged.0.into() }
+        Self {
+            known: Mutex::default(),
+            new_logs: Mutex::default(),
+            last_logged: last_logged.0.into(),
+            missing: Mutex::default(),
+        }
     }
 
     /// The log has been written up to `last`. `new_file` is the first txn of a log that has begun.

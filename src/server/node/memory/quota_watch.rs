@@ -60,6 +60,6 @@ impl QuotaWatch {
                 }
             }
         }
-        *view.metrics.settings.full_quotas.lock() = full;
+        *view.metrics.full_quotas.lock() = full;
     }
 }

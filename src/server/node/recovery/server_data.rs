@@ -82,12 +82,16 @@ impl ServerData {
         let database = Arc::new(RwLock::new(database));
         let last_logged =
             LastLoggedFile::new(Arc::clone(&disk), &absolute(settings.config.log_dir()), settings.log.force_sync);
+        let needed = Arc::new(NeededFiles::new(recovered.last_zxid));
         let snapshots = SnapshotTask {
             disk: Arc::clone(&disk),
             database: Arc::clone(&database),
             compression: settings.config.snapshot_compression,
             last_zxid: settings.config.snapshot_last_zxid,
             metrics: Arc::clone(metrics),
+            pulse: Arc::clone(&database.read().pulse),
+            space: Arc::default(),
+            needed: Arc::clone(&needed),
             last_logged: Arc::clone(&last_logged),
         };
         write_first_snapshot(&snapshots, &recovered)?;
@@ -132,7 +136,7 @@ impl ServerData {
             last_logged,
             log_index: Arc::default(),
             kept: Arc::default(),
-            needed: Arc::new(NeededFiles::new(recovered.last_zxid)),
+            needed,
             committed_zxid,
         };
         Ok((data, state, repair))

@@ -75,7 +75,7 @@ pub(in crate::migrate) fn observe(args: &ObserverArgs) -> ExitCode {
 
 /// Empty while the server hangs, because the parent acts on silence.
 fn progress_line(view: &ServerView) -> String {
-    if view.metrics.pulse.hangs(view.clock.now().instant).is_some() {
+    if view.pulse.hangs(view.clock.now().instant).is_some() {
         return String::new();
     }
     serde_json::to_string(&TrialProgress::of(view)).unwrap_or_default() + "\n"

@@ -317,7 +317,7 @@ impl ClientConnection {
     /// No ping overtakes a close: kazoo and Java wait for its response for as long as their pings are answered.
     pub(in crate::database::pipeline) fn lets_pings_overtake(&self, state: &ConnectionState) -> bool {
         let has_close = state.queue.as_ref().is_some_and(|queue| queue.has_close);
-        !has_close && (state.has_long_read() || self.statistics.is_disk_full())
+        !has_close && (state.has_long_read() || self.statistics.pulse.disk_is_full())
     }
 }
 

@@ -23,6 +23,7 @@ use crate::database::storage::snapshot::SnapshotDigest;
 use crate::database::tree::{ChangeListener, SecretZnode, Tree, TreeChange, WalkProgress};
 use crate::database::watch::{WatchKind, WatchTable, WatcherId};
 use crate::metrics::{CachedNamespace, Counter, Metrics, Namespaces, OverloadMetrics};
+use crate::pulse::Pulse;
 use crate::time::{AtomicOptionInstant, Instant, SessionTimeout, WallTime};
 use crate::wire::ids::{SessionId, SnapshotId, Zxid};
 use crate::wire::proto::{EventType, Perms, Stat, StoredAcl, put_event};
@@ -54,6 +55,8 @@ pub struct Database {
     /// The user who runs this server.
     audit_user: Box<str>,
     metrics: Arc<Metrics>,
+    /// The progress of the server, of which each change of a znode is a step.
+    pub pulse: Arc<Pulse>,
     tracer: Arc<Tracer>,
     /// The namespace of the last write.
     written: CachedNamespace,
@@ -154,6 +157,7 @@ impl Database {
             settings: Arc::default(),
             audit_user: Box::default(),
             metrics: Arc::default(),
+            pulse: Arc::default(),
             tracer: Arc::default(),
             written: None,
             digest_check: DigestCheck::default(),
@@ -384,11 +388,12 @@ impl Database {
         if self.tree.walks().len() > 0 {
             self.tree.limit_old_records(self.old_version_bytes_max());
         }
-        let Self { tree, watchers, auth, stats, metrics, written, tracer, .. } = self;
+        let Self { tree, watchers, auth, stats, metrics, pulse, written, tracer, .. } = self;
         stats.clear();
         let watchers = watchers.get_mut();
         let zxid = entry.header.zxid;
-        let mut trigger = WatchTrigger { watchers, auth, zxid, triggered: Vec::new(), wake, metrics, written, tracer };
+        let mut trigger =
+            WatchTrigger { watchers, auth, zxid, triggered: Vec::new(), wake, metrics, pulse, written, tracer };
         tree.apply(&entry.header, &entry.txn, &mut trigger, stats);
         self.apply_outside_tree(entry);
     }
@@ -512,6 +517,7 @@ struct WatchTrigger<'a> {
     triggered: Vec<WatcherId>,
     wake: &'a mut Vec<Waker>,
     metrics: &'a Metrics,
+    pulse: &'a Pulse,
     written: &'a mut CachedNamespace,
     tracer: &'a Arc<Tracer>,
 }
@@ -595,7 +601,7 @@ impl ChangeListener for WatchTrigger<'_> {
             TreeChange::Created { path, length, .. } | TreeChange::DataChanged { path, length, .. } => (path, length),
             TreeChange::Deleted { path, .. } => (path, 0),
         };
-        self.metrics.pulse.count_step();
+        self.pulse.count_step();
         self.metrics.namespaces().count_write(path, length, self.written);
         match change {
             TreeChange::Created { has_ttl: true, .. } => self.metrics.count(Counter::ttl_node_created_count, 1),

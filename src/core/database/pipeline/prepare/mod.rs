@@ -30,6 +30,7 @@ use crate::database::tree::{
     is_quota_of_root,
 };
 use crate::metrics::Metrics;
+use crate::pulse::Pulse;
 use crate::time::{Now, SessionTimeout};
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::jute::{JuteError, JuteWrite};
@@ -79,6 +80,8 @@ pub struct TxnPreparer {
     limits: WriteLimits,
     /// Counts the txns that no client has requested.
     pub(crate) pace: BulkPace,
+    /// Counts the steps of a long txn.
+    pub(crate) pulse: Arc<Pulse>,
     last_zxid: Zxid,
     /// A buffer in which log records are encoded one after the other. Each is then split off.
     arena: BytesMut,
@@ -133,6 +136,7 @@ impl TxnPreparer {
             outstanding,
             limits: WriteLimits::default(),
             pace: BulkPace::default(),
+            pulse: Arc::default(),
             last_zxid,
             arena: BytesMut::new(),
         }
@@ -589,7 +593,7 @@ impl TxnPreparer {
         // A session can have a million ephemerals: their paths are not kept, and each parent is changed only once.
         let mut parents: BTreeMap<String, i32> = BTreeMap::new();
         self.outstanding.close_session(context.header.zxid, context.tree, context.header.session, |path| {
-            self.config.metrics.pulse.count_step();
+            self.pulse.count_step();
             room = room.and_then(|room| room.checked_sub(path.len() + 4));
             if room.is_some() {
                 named.push(path.to_owned());

@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use zkd_client::admin_api::ListAccess;
 use zkd_client::admin_api::access::{AccessEntry, AccessKind, AccessList};
-use zkd_core::config::{Config, SharedSettings, identity_name};
-use zkd_core::metrics::SettingsTrust;
+use zkd_core::config::{Config, SettingsTrust, SharedSettings, identity_name};
 
 use super::sessions::connected_here;
 use super::{ActionCall, ApiResult};
@@ -19,7 +18,7 @@ pub(in super::super) async fn list(call: &ActionCall, _: ListAccess) -> ApiResul
     let config = view.settings.get();
     let mut entries = vec![operator("root and the server's user", "on the member's host")];
     // With damaged settings, the configured operators may have been replaced long ago, and are refused.
-    if view.metrics.settings.health.lock().trust < SettingsTrust::Salvaged {
+    if view.settings_health.lock().trust < SettingsTrust::Salvaged {
         entries.extend(operators(&config));
     }
     for (name, rule) in &config.applications.rules {

@@ -134,7 +134,7 @@ impl Visitor {
         let may_download = is_operator || config.allow_anonymous && owns_root && !auth.confinement.is_enforced();
 
         let stored = SettingsZnode::zxid_in(database.tree());
-        let sharing = view.metrics.settings.health.lock().clone();
+        let sharing = view.settings_health.lock().clone();
         // A new server does not know yet which certificates are revoked.
         let is_new = sharing.applied == Some(Zxid::ZERO)
             && (sharing.awaits(stored) || !has_quorum && database.last_zxid() == Zxid::ZERO);

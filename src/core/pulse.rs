@@ -1,4 +1,4 @@
-//! Detects a stalled event loop or log thread, for the health probes.
+//! The progress of a server, which its threads share: probes, heartbeats and background work act on it.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -8,14 +8,17 @@ use crate::time::{AtomicInstant, Instant, Millis};
 /// A task or thread is considered stalled after this time without progress. Slow disks can take seconds.
 const HANGS_AFTER: Millis = Millis(30_000);
 
-/// When the event loop and the log thread last made progress.
+/// The progress of the event loop, the log thread and the clients. Unlike the metrics, it is never reset.
 #[derive(Debug, Default)]
 pub struct Pulse {
     /// When the event loop last handled its inputs.
     event_loop_at: AtomicInstant,
     /// When the log thread last had nothing to do, or had finished something.
     log_at: AtomicInstant,
-    flushed: AtomicU64,
+    logged_bytes: AtomicU64,
+    /// `logged_bytes` at `log_at`.
+    logged_before: AtomicU64,
+    requests: AtomicU64,
     /// How many changes of znodes the event loop has applied, or prepared for the end of a session. It moves within one txn, too.
     steps: AtomicU64,
     disk_full: AtomicBool,
@@ -24,13 +27,36 @@ pub struct Pulse {
 }
 
 impl Pulse {
-    /// Records that the event loop is running. `is_waiting`: the disk has work to do. The log has flushed `flushed` txns.
-    pub fn beat(&self, now: Instant, is_waiting: bool, flushed: u64) {
+    /// Records that the event loop is running. `is_waiting`: the disk has work to do.
+    pub fn beat(&self, now: Instant, is_waiting: bool) {
         self.event_loop_at.store(now, Relaxed);
-        if !is_waiting || self.loading.load(Relaxed) || self.flushed.load(Relaxed) != flushed {
-            self.flushed.store(flushed, Relaxed);
+        let logged = self.logged_bytes();
+        if !is_waiting || self.loading.load(Relaxed) || self.logged_before.load(Relaxed) != logged {
+            self.logged_before.store(logged, Relaxed);
             self.log_at.store(now, Relaxed);
         }
+    }
+
+    /// Records that the log has flushed `bytes` more.
+    pub fn count_logged(&self, bytes: u64) {
+        self.logged_bytes.fetch_add(bytes, Relaxed);
+    }
+
+    /// How many bytes the log has flushed since the start.
+    #[must_use]
+    pub fn logged_bytes(&self) -> u64 {
+        self.logged_bytes.load(Relaxed)
+    }
+
+    /// Records that clients have sent `frames` more. Returns how many there were before.
+    pub fn count_requests(&self, frames: u64) -> u64 {
+        self.requests.fetch_add(frames, Relaxed)
+    }
+
+    /// How many frames clients have sent since the start, without four-letter words.
+    #[must_use]
+    pub fn requests(&self) -> u64 {
+        self.requests.load(Relaxed)
     }
 
     /// Records that the event loop has dealt with one more znode.
@@ -91,12 +117,13 @@ mod tests {
     #[test]
     fn a_log_thread_that_hangs_is_noticed_and_a_full_disk_is_none() {
         let pulse = Pulse::default();
-        for (millis, waiting_bytes, flushed) in [(1000, 0, 4), (2000, 10, 4), (3000, 10, 5), (32_999, 20, 5)] {
+        for (millis, waiting_bytes, logged) in [(1000, 0, 4), (2000, 10, 0), (3000, 10, 1), (32_999, 20, 0)] {
             let now = Instant::from_millis(millis);
-            pulse.beat(now, waiting_bytes > 0, flushed);
+            pulse.count_logged(logged);
+            pulse.beat(now, waiting_bytes > 0);
             assert_eq!(pulse.hangs(now), None);
         }
-        pulse.beat(Instant::from_millis(33_000), true, 5);
+        pulse.beat(Instant::from_millis(33_000), true);
         assert_eq!(
             pulse.hangs(Instant::from_millis(33_000)).as_deref(),
             Some("the disk of the transaction log has not responded for 30 s")
@@ -108,7 +135,7 @@ mod tests {
             Some("requests have not been handled for 30 s")
         );
         pulse.set_disk_full(false);
-        pulse.while_loading(|| pulse.beat(Instant::from_millis(600_000), true, 5));
+        pulse.while_loading(|| pulse.beat(Instant::from_millis(600_000), true));
         assert_eq!(pulse.hangs(Instant::from_millis(600_000)), None);
         assert_eq!(
             pulse.hangs(Instant::from_millis(630_000)).as_deref(),
