@@ -1,5 +1,5 @@
-//! Checks what the compiler cannot: that the sans-I/O core keeps the order of its modules and does no I/O, and that every
-//! file begins with a description.
+//! Checks what the compiler cannot: that the sans-I/O core keeps the order of its modules and does no I/O, that only
+//! reports read the metrics, and that every file begins with a description.
 
 use std::fs;
 use std::path::PathBuf;
@@ -10,6 +10,7 @@ use crate::{complain, is_in_program, root};
 /// contains it. Between the crates, the compiler checks this.
 const CORE_LAYERS: &[&str] = &[
     "core::time",
+    "core::pulse",
     "core::backoff",
     "core::shell_word",
     "core::wire::ids",
@@ -88,10 +89,38 @@ const PLAIN_MODULES: [&str; 12] = [
     "core::replication::zab",
     "server::node",
     "tools::backup",
-    "tools::offline",
+    "tools::common::offline",
     "tools::recover",
     "tools::restore",
 ];
+
+/// The modules that may read `Metrics`, because they only show it, log it or derive other metrics from it. After a module
+/// comes the only part that it may read, or nothing.
+const REPORTS: [(&str, &str); 17] = [
+    ("core::database::pipeline::statistics", "latency"),
+    ("core::metrics", ""),
+    ("core::replication::peer::state::repair", "is_outvoted.swap"),
+    ("server::admin::actions::app_usage", ""),
+    ("server::admin::history", ""),
+    ("server::admin::measurements", ""),
+    ("server::admin::member_info", ""),
+    ("server::admin::members", "learners"),
+    ("server::admin::monitor", ""),
+    ("server::admin::prometheus", ""),
+    ("server::admin::zkd_metrics", ""),
+    ("server::node::event_loop::work_times", ""),
+    ("server::node::memory::memory_watch", "short_of_numbers"),
+    ("server::node::memory::quota_watch", "refusing_quotas"),
+    ("tools::migrate::trial::report", ""),
+    // In these, `metrics` is something else.
+    ("server::node::ports::http_ports", ""),
+    ("tools::migrate::check", "metrics.unwrap_or_default"),
+];
+
+/// The methods that record into `Metrics`. If one returns a `bool`, that only says whether to log.
+const RECORDING_METHODS: &str = "add add_times began begin_period clone_from count count_quota_exceeded count_read count_write \
+    drop_deleted fetch_add finished forget forget_comparisons insert note note_violation observe reach retain sample \
+    set_scrub_finding set_tree_groups store";
 
 struct Source {
     path: PathBuf,
@@ -185,6 +214,14 @@ fn every_module_of_the_core_is_in_the_list_of_layers() {
 }
 
 #[test]
+fn every_listed_module_exists() {
+    let sources = sources();
+    let listed = CORE_LAYERS.iter().copied().chain(PLAIN_MODULES).chain(REPORTS.map(|(module, _)| module));
+    let is_missing = |module: &&str| !sources.iter().any(|source| is_within(&source.module, module));
+    complain("entries that match no file", &listed.filter(is_missing).map(str::to_owned).collect::<Vec<_>>());
+}
+
+#[test]
 fn modules_import_only_from_lower_layers() {
     let mut complaints = Vec::new();
     for source in sources() {
@@ -207,6 +244,61 @@ fn imports_are_found_in_each_spelling() {
         ["core::database::auth::check", "core::time::Now"]
     );
     assert!(layer("core::database::auth::check") > layer("core::database::tree::read"));
+}
+
+#[test]
+fn only_reports_read_the_metrics() {
+    let mut complaints = Vec::new();
+    for source in sources().iter().filter(|source| !source.is_test()) {
+        let report = REPORTS.iter().find(|(module, _)| is_within(&source.module, module));
+        let code: Vec<_> = source.lines().map(|(_, line)| line.trim()).collect();
+        for read in reads_of_metrics(&code.join(" ").replace(" .", ".")) {
+            if !report.is_some_and(|(_, part)| read.contains(part)) {
+                complaints.push(format!("{}: {read}", source.path.display()));
+            }
+        }
+    }
+    complain("reads of the metrics outside of reports; give the value an owner", &complaints);
+}
+
+/// The uses of the metrics that neither record into them nor pass them on under the name `metrics`. So a new kind of read
+/// is found without an entry anywhere.
+fn reads_of_metrics(code: &str) -> Vec<String> {
+    let regex = |pattern: &str| regex_lite::Regex::new(pattern).unwrap();
+    let uses = regex(concat!(
+        r"(?<alias>let \w+ = (Arc::clone\()?&?[\w.]*)?\b(metrics|overload\(\)|namespaces\(\))",
+        r"(?<parts>(\.(basic|advanced|namespaces|of|lock)\([^()]*\)|\.[a-z_0-9]+)*)(?<next>\(\)|\(|::| = |)",
+    ));
+    let mut reads = Vec::new();
+    for found in uses.captures_iter(code) {
+        let last = found["parts"].rsplit('.').next().unwrap();
+        let is_read = match &found["next"] {
+            "::" | " = " => false,
+            "(" | "()" if last.is_empty() => false,
+            "()" if last == "count" => true,
+            "(" | "()" => !RECORDING_METHODS.split(' ').any(|method| method == last),
+            _ if last == "lock()" => true,
+            _ if found["parts"].matches('.').count() > 1 && !last.starts_with("of(") => true,
+            _ => found.name("alias").is_some_and(|alias| !alias.as_str().starts_with("let metrics ")),
+        };
+        if is_read {
+            reads.push(found[0].to_owned());
+        }
+    }
+    let declarations = regex(r"(\w+): &?('\w+ )?(Arc<)?(Overload|DiskSpace|Repair|File)?Metrics\b");
+    reads.extend(
+        declarations.captures_iter(code).filter(|found| &found[1] != "metrics").map(|found| found[0].to_owned()),
+    );
+    reads
+}
+
+#[test]
+fn reads_of_the_metrics_are_found_in_each_spelling() {
+    let reads =
+        "metrics.a.b.load(x); metrics.basic(x).count(); *metrics.a.lock(); let a = &self.metrics.b; f(a: &Metrics)";
+    assert_eq!(reads_of_metrics(reads).len(), 5);
+    let writes = "metrics.count(x, 1); metrics.basic(x).add(1); *metrics.a.lock() = b; let metrics = &self.metrics.b;";
+    assert!(reads_of_metrics(writes).is_empty());
 }
 
 #[test]
