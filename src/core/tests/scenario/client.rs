@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, BytesMut};
 use zkd_core::database::session::password;
+use zkd_core::replication::peer::Mode;
 use zkd_core::wire::ids::{ConnectionId, SessionId, Zxid};
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{
@@ -391,6 +392,7 @@ impl World {
             return;
         }
         let (_, asked) = client.pending.pop_front().expect("an answer to something");
+        let server = client.server;
         let answer = if header.error != ErrorCode::OK {
             format!("{:?}", header.error)
         } else if asked == "features" {
@@ -407,6 +409,9 @@ impl World {
         };
         if asked == "close" {
             (client.session, client.open) = (SessionId::NONE, false);
+        }
+        if self.process(server).status.mode != Mode::ReadOnly {
+            self.judge_commit(server, header.zxid);
         }
         self.print(format!("{name}: {asked}: {answer}"));
     }

@@ -180,6 +180,11 @@ impl World {
         self.links.iter().rposition(joins)
     }
 
+    /// Whether the last quorum connection of a server is one to its leader `leader`.
+    pub(crate) fn is_led_by(&self, node: Node, leader: Node) -> bool {
+        self.links.iter().rfind(|link| link.nodes.contains(&node)).is_some_and(|link| link.nodes == [node, leader])
+    }
+
     /// The learner that a leader knows by this connection number.
     pub(crate) fn learner_at(&self, leader: Node, number: LinkId) -> Option<Node> {
         let is_it = |link: &&Link| (link.nodes[LEADER_END], link.numbers[LEADER_END]) == (leader, number);

@@ -7,7 +7,7 @@ use zkd_core::operations::member_change::host_of;
 use zkd_core::replication::peer::{Input, LearnerPort, Mode, Output, RoleStatus};
 use zkd_core::replication::zab::{Ensemble, Membership, Notification};
 use zkd_core::time::Millis;
-use zkd_core::wire::ids::{LinkId, Sid};
+use zkd_core::wire::ids::{LinkId, Sid, Zxid};
 
 use super::connections::Message;
 use super::server::Role;
@@ -50,6 +50,7 @@ impl Environment for World {
     }
 
     fn before_output(&mut self, node: Node, output: &Output) {
+        self.judge_output(node, output);
         match output {
             Output::ReadLog { after: from, .. } => self.print(format!("{node} reads its log behind {from}")),
             Output::DuplicateMyid { sid, .. } => {
@@ -71,13 +72,19 @@ impl Environment for World {
     }
 
     fn before_change(&mut self, node: Node, change: DiskChange) -> bool {
+        self.judge.before_change(node, change);
         let (name, what) = describe(change);
         self.survives_before(node, name, &what)
     }
 
     fn after_change(&mut self, node: Node, change: DiskChange) -> bool {
+        self.judge.after_change(node, change);
         let (name, what) = describe(change);
         self.survives_after(node, name, &what)
+    }
+
+    fn before_durable(&mut self, node: Node, zxid: Zxid) {
+        self.judge.flushed(node, zxid);
     }
 
     fn fail(&mut self, node: Node, reason: &str) {
@@ -86,6 +93,8 @@ impl Environment for World {
     }
 
     fn write_members(&mut self, node: Node, members: Membership) {
+        // A reconfiguration needs a quorum of the members that are about to be replaced.
+        self.judge_progress(node);
         let ids = |ensemble: &Ensemble| {
             let role = |sid| if ensemble.is_observer(sid) { "o" } else { "" };
             // Hosts are left out if they have the usual names.

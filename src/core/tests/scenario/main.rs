@@ -4,7 +4,7 @@
 //!
 //! A file has paragraphs: steps, a line `----`, and the expected output. `UPDATE_SCENARIOS=1 cargo test --test
 //! scenario` replaces the expected output by the real one; review the diff. `SCENARIO=word` runs only the files whose
-//! names contain the word. `steps.rs` lists the steps.
+//! names contain the word. `steps.rs` lists the steps. `judge.rs` fails a scenario that loses a committed txn.
 #![allow(missing_docs, clippy::print_stderr, reason = "a test")]
 
 mod client;
@@ -12,6 +12,7 @@ mod connections;
 mod damage;
 mod environment;
 mod initial_files;
+mod judge;
 mod operator;
 mod packet_text;
 mod scenario_text;
@@ -31,7 +32,7 @@ use world::World;
 
 /// Runs one scenario. Returns its text with the real output.
 fn run_scenario(scenario: &Scenario) -> String {
-    let mut world = World::new();
+    let mut world = World::default();
     let mut text = Vec::new();
     for paragraph in &scenario.paragraphs {
         let output = world.run_paragraph(&paragraph.steps);
@@ -82,4 +83,22 @@ fn every_scenario_gives_the_expected_output() {
         failures.is_empty(),
         "\n{failures}SCENARIO=NAME runs one file; UPDATE_SCENARIOS=1 writes down what was found"
     );
+}
+
+#[test]
+fn the_judge_fails_a_lost_write_and_a_loss_that_does_not_happen() {
+    let written = "servers 1:0 2:0 3:0; start 1 2; wait 1 s; A connects to 1; A create /a; kill 1 2";
+    for (verdict, steps) in [
+        ("[lost write]", format!("{written}; server 2; start 2 3")),
+        ("[lost write]", format!("{written}; expect loss of 0x100000002; server 2; start 2 3")),
+        ("[lost write]", "servers 1:0x100000003 2:0x100000002 3:0x100000003; set alone; start 2".to_owned()),
+        // Two txns are committed under one zxid.
+        ("[lost write]", "servers 1:0 2:0; set alone; start 1 2; A connects to 1; B connects to 2".to_owned()),
+        ("[no loss]", format!("{written}; expect loss of 0x100000002-0x100000003; start 2 3")),
+    ] {
+        let scenario = Scenario::parse(&steps.replace("; ", "\n"));
+        let panic = std::panic::catch_unwind(|| run_scenario(&scenario)).expect_err(&steps);
+        let message = panic.downcast::<String>().expect("a message");
+        assert!(message.starts_with(verdict), "{steps}: {message}");
+    }
 }

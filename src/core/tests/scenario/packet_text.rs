@@ -90,7 +90,7 @@ pub(crate) fn notification(notification: &Notification) -> String {
 }
 
 /// Finds the value of `key=value`.
-fn value<'a>(words: &[&'a str], key: &str) -> Option<&'a str> {
+pub(crate) fn value<'a>(words: &[&'a str], key: &str) -> Option<&'a str> {
     words.iter().find_map(|word| word.strip_prefix(key)?.strip_prefix('='))
 }
 

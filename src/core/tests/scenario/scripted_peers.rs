@@ -9,6 +9,7 @@ use zkd_core::wire::ids::{SessionId, Zxid};
 use zkd_core::wire::proto::OpCode;
 
 use super::connections::Message;
+use super::initial_files::{zxid, zxids};
 use super::packet_text;
 use super::server::TICK_MS;
 use super::support::environment::{ConnId, Environment, LEADER_END, LEARNER_END};
@@ -70,6 +71,12 @@ impl World {
         match words[0] {
             "LEADERINFO" => (peer.requests, peer.uncommitted) = (VecDeque::new(), 0),
             "UPTODATE" => peer.serve.push(id),
+            "ACK" => self.judge.scripted_ack(node, to, zxid(words[1])),
+            "SNAP" => self.judge.scripted_snapshot(
+                to,
+                zxid(words[1]),
+                zxids(packet_text::value(words, "holds").unwrap_or(words[1])),
+            ),
             "PROPOSAL" => peer.uncommitted += 1,
             "COMMIT" | "INFORM" | "SYNC" => {
                 peer.uncommitted = peer.uncommitted.saturating_sub(usize::from(words[0] == "COMMIT"));

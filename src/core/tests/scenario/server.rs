@@ -168,6 +168,8 @@ pub(crate) struct Process {
     pub(crate) status: Arc<RoleStatus>,
     pub(crate) stopping: bool,
     pub(crate) role: Role,
+    /// The last committed txn that the judge has seen.
+    pub(crate) judged: Zxid,
     tick_at: Option<Instant>,
 }
 
@@ -285,12 +287,14 @@ impl World {
             committed: self.servers[&node].committed,
             ..recovered_state
         };
+        self.judge.started(node, recovered_state.durable.zxid());
         let config = self.rules(node, &auth);
         let metrics = Arc::clone(&config.metrics);
         let peer = QuorumPeer::new(config, recovered_state, now).with_repair_state(now, repair);
         let server = self.servers.get_mut(&node).expect("a server of this scenario");
         server.boot += 1;
         server.process = Some(Process {
+            judged: peer.committed(),
             peer,
             metrics,
             client_port: ClientPort::new(Arc::clone(&storage.database)),
@@ -333,6 +337,7 @@ impl World {
                 return;
             }
         }
+        self.judge_progress(node);
         self.serve_clients(node);
         let now = self.clock();
         let process = self.process(node);

@@ -11,7 +11,7 @@ use zkd_core::wire::ids::{SessionId, Zxid};
 use super::world::{Node, World};
 
 /// Summarises txns as ranges.
-fn runs(zxids: &[Zxid]) -> String {
+pub(crate) fn runs(zxids: &[Zxid]) -> String {
     let mut runs: Vec<(Zxid, Zxid)> = Vec::new();
     for zxid in zxids {
         match runs.last_mut() {

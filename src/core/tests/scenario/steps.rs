@@ -13,6 +13,7 @@
 //! set latencyMs 650                    delays all messages between servers; a learner needs twice that to connect
 //! set syncLimit 15                     in ticks; initLimit is twice that
 //! set connectLimit 1 · set finalizeMs 600        connectToLearnerMasterLimit, in ticks · the wait for a better vote
+//! expect loss of 0x100000004-0x100000005       exactly these committed txns must be lost in this paragraph; any other loss fails
 //! times · watch N                      print the time of each line · print all that N sends, receives and writes
 //! start N.. · stop N · kill N · crash N          SIGTERM · SIGKILL · power cut, which loses unflushed data
 //! crash N before|behind W              a power cut right before or after W: flush, snapshot, acceptedEpoch, currentEpoch, truncate, forget, setAside, members
@@ -85,7 +86,7 @@ fn nodes(words: &[&str]) -> Result<Vec<Node>, String> {
 }
 
 /// `1`, `2=host`, or `3o` for an observer.
-fn entries(version: i64, words: &[&str]) -> Result<Ensemble, String> {
+pub(crate) fn entries(version: i64, words: &[&str]) -> Result<Ensemble, String> {
     let entry = |word: &&str| {
         let (id, host) = word.split_once('=').map_or((*word, None), |(id, host)| (id, Some(host.to_owned())));
         let (id, role) = id.strip_suffix('o').map_or((id, "participant"), |id| (id, "observer"));
@@ -100,183 +101,137 @@ impl World {
     /// Executes one step.
     pub(crate) fn step(&mut self, text: &str) -> Result<(), String> {
         let words: Vec<&str> = text.split_whitespace().collect();
+        if let ["spoil" | "flip", _, "of", id, ..] | ["lose", _, "of", id] = words[..]
+            && (words[1].starts_with("log") || words[1].starts_with("snapshot"))
+        {
+            self.judge.damaged.insert(node(id)?);
+        }
         match words[..] {
-            ["servers", ref servers @ ..] => servers.iter().try_for_each(|server| self.member(server)),
-            ["server", id, ref rest @ ..] => self.member_in_full(node(id)?, rest),
+            ["servers", ref servers @ ..] => servers.iter().try_for_each(|server| self.member(server))?,
+            ["server", id, ref rest @ ..] => self.member_in_full(node(id)?, rest)?,
             ["outside", id, ref role @ ..] => {
                 let role = if role.is_empty() { "participant" } else { "observer" };
                 self.settings.outside.insert(node(id)?, role);
                 self.servers.insert(node(id)?, Server::default());
-                Ok(())
             }
             ["lose", "members", "of", id] => {
-                self.servers.get_mut(&node(id)?).ok_or("there is no such server")?.members = None;
-                Ok(())
+                self.servers.get_mut(&node(id)?).ok_or("there is no such server")?.members = None
             }
-            ["observer", id] => self.role(node(id)?, "observer"),
+            ["observer", id] => _ = self.settings.members.insert(node(id)?, "observer"),
             ["apache", id] => {
                 self.settings.members.entry(node(id)?).or_insert("participant");
                 self.servers.remove(&node(id)?);
                 self.add_scripted_peer(node(id)?);
-                Ok(())
             }
             ["group", ref members @ ..] => {
                 let number = self.settings.groups.len() as u64 + 1;
                 let sids = nodes(members)?.into_iter().map(Sid).collect();
                 self.settings.groups.push((number, sids));
-                Ok(())
             }
             ["weight", id, weight] => {
                 let weight = weight.parse().map_err(|_| "a weight is a number")?;
                 self.settings.weights.push((Sid(node(id)?), weight));
-                Ok(())
             }
-            ["set", ref setting @ ..] => self.set(setting),
-            ["times"] => {
-                self.times = true;
-                Ok(())
-            }
-            ["watch", id] => {
-                self.watched.insert(node(id)?);
-                Ok(())
-            }
+            ["set", ref setting @ ..] => self.set(setting)?,
+            ["times"] => self.times = true,
+            ["watch", id] => _ = self.watched.insert(node(id)?),
             ["start", ref servers @ ..] => {
                 for server in nodes(servers)? {
                     if self.is_up(server) {
                         return Err(format!("{server} runs already"));
                     }
+                    if self.servers.values().all(|server| server.boot == 0) {
+                        self.judge_initial_files(server);
+                    }
                     if let Err(reason) = self.start(server) {
                         self.print(format!("{server} does not start: {reason}"));
                     }
                 }
-                Ok(())
             }
             ["stop", id] => {
                 self.process(node(id)?).stopping = true;
                 self.give(node(id)?, Input::Stop);
-                Ok(())
             }
-            ["kill", ref servers @ ..] => {
-                nodes(servers)?.into_iter().for_each(|server| self.end(server));
-                Ok(())
-            }
+            ["kill", ref servers @ ..] => nodes(servers)?.into_iter().for_each(|server| self.end(server)),
             ["crash", id, when @ ("before" | "behind"), work] => {
                 let server = self.servers.get_mut(&node(id)?).ok_or("there is no such server")?;
                 server.crash = Some((when == "before", work.to_owned()));
-                Ok(())
             }
-            ["crash", id, "with", "a", "hole"] => self.crash_with_hole(node(id)?),
-            ["crash", ref servers @ ..] => {
-                nodes(servers)?.into_iter().for_each(|server| self.crash(server));
-                Ok(())
-            }
-            ["hold", from, "->", to] => {
-                self.held.entry((node(from)?, node(to)?)).or_default();
-                Ok(())
-            }
-            ["release", from, "->", to] => {
-                self.release(node(from)?, node(to)?);
-                Ok(())
-            }
+            ["crash", id, "with", "a", "hole"] => self.crash_with_hole(node(id)?)?,
+            ["crash", ref servers @ ..] => nodes(servers)?.into_iter().for_each(|server| self.crash(server)),
+            ["hold", from, "->", to] => _ = self.held.entry((node(from)?, node(to)?)).or_default(),
+            ["release", from, "->", to] => self.release(node(from)?, node(to)?),
             ["hold", work @ ("flush" | "snapshot" | "read"), "of", id] => {
                 let server = self.servers.get_mut(&node(id)?).ok_or("there is no such server")?;
                 server.held.insert(work.to_owned());
-                Ok(())
             }
-            ["release", work @ ("flush" | "snapshot" | "read"), "of", id] => {
-                self.release_disk(node(id)?, work);
-                Ok(())
-            }
-            ["hold", "transfer", "to", id] => {
-                self.held_transfers.entry(node(id)?).or_default();
-                Ok(())
-            }
+            ["release", work @ ("flush" | "snapshot" | "read"), "of", id] => self.release_disk(node(id)?, work),
+            ["hold", "transfer", "to", id] => _ = self.held_transfers.entry(node(id)?).or_default(),
             ["release", "transfer", "to", id] => {
                 let events = self.held_transfers.remove(&node(id)?).ok_or("it is not held")?;
                 events.into_iter().for_each(|event| self.after(1, event));
-                Ok(())
             }
-            ["hold", "queue", "to", id] => {
-                self.queued.entry(node(id)?).or_default();
-                Ok(())
-            }
+            ["hold", "queue", "to", id] => _ = self.queued.entry(node(id)?).or_default(),
             ["release", "queue", "to", id] => {
                 for (conn, bytes) in self.queued.remove(&node(id)?).ok_or("it is not held")? {
                     self.transmit(conn, LEADER_END, bytes);
                 }
-                Ok(())
             }
-            ["pause", id] => {
-                self.paused.entry(node(id)?).or_default();
-                Ok(())
-            }
-            ["resume", id] => self.resume(node(id)?),
+            ["pause", id] => _ = self.paused.entry(node(id)?).or_default(),
+            ["resume", id] => self.resume(node(id)?)?,
             ["spoil", file, "of", id] => {
                 let dir = if file.starts_with("log") { Dir::Logs } else { Dir::Snapshots };
                 let at = if file == EnsembleRecord::FILE { 0 } else { 100 };
-                self.disk(node(id)?).write_at(dir, file, at, b"rubbish", false).map_err(|error| error.to_string())
+                self.disk(node(id)?).write_at(dir, file, at, b"rubbish", false).map_err(|error| error.to_string())?;
             }
-            ["flip", file, "of", id, "at", at] => self.flip(node(id)?, file, at),
-            [what @ ("fill" | "free"), "disk", "of", id] => {
-                self.disk(node(id)?).set_full(what == "fill");
-                Ok(())
-            }
-            ["scrub", id] => self.scrub(node(id)?),
-            ["alter", path, "of", id] => {
-                self.alter(node(id)?, path);
-                Ok(())
-            }
+            ["flip", file, "of", id, "at", at] => self.flip(node(id)?, file, at)?,
+            [what @ ("fill" | "free"), "disk", "of", id] => self.disk(node(id)?).set_full(what == "fill"),
+            ["scrub", id] => self.scrub(node(id)?)?,
+            ["alter", path, "of", id] => self.alter(node(id)?, path),
             ["record", "epoch", epoch, "after", after, "on", id, ref by @ ..] => {
                 let (disk, epoch) = (self.disk(node(id)?), epoch.parse().map_err(|_| "an epoch is a number")?);
                 let mut record = EnsembleRecord::load(&*disk).map_err(|error| error.to_string())??;
                 let mark = if by == ["by", "Apache"] { 0 } else { 99 };
                 record.epochs.begin(EpochStart { epoch, after: zxid(after), mark });
-                record.save(&*disk).map_err(|error| error.to_string())
+                record.save(&*disk).map_err(|error| error.to_string())?;
             }
             ["committed", upto, "on", id] => {
                 self.servers.get_mut(&node(id)?).ok_or("there is no such server")?.committed = zxid(upto);
-                Ok(())
+                self.judge.commits(node(id)?, zxid(upto), &[]);
             }
-            ["lose", "logs", "of", id] => {
-                remove_logs(&self.disk(node(id)?));
-                Ok(())
-            }
+            ["lose", "logs", "of", id] => remove_logs(&self.disk(node(id)?)),
             ["lose", file, "of", id] if file.starts_with("log.") => {
                 let disk = self.disk(node(id)?);
                 let lost = disk.remove(Dir::Logs, file).and_then(|()| disk.sync_dir(Dir::Logs));
-                lost.map_err(|error| error.to_string())
+                lost.map_err(|error| error.to_string())?;
             }
             ["lose", "text", "files", "of", id] => {
                 let server = self.servers.get_mut(&node(id)?).ok_or("there is no such server")?;
                 server.committed = Zxid::ZERO;
                 remove_text_files(&server.disk);
-                Ok(())
             }
             ["dynamic", "lines", "of", id, version, ref servers @ ..] => {
                 let members = Membership::settled(entries(zxid(version).0, servers)?);
                 self.servers.entry(node(id)?).or_default().members = Some(members);
-                Ok(())
             }
             ["lines", "of", id, ref servers @ ..] => {
-                self.servers.entry(node(id)?).or_default().members = Some(Membership::settled(entries(0, servers)?));
-                Ok(())
+                self.servers.entry(node(id)?).or_default().members = Some(Membership::settled(entries(0, servers)?))
             }
             ["next", "lines", "of", id, version, ref servers @ ..] => {
                 let mut members = self.members(node(id)?);
                 members.propose(entries(zxid(version).0, servers)?);
                 self.servers.entry(node(id)?).or_default().members = Some(members);
-                Ok(())
             }
             ["suspect", "tree", "of", id] => {
-                suspect_tree::record(&*self.disk(node(id)?), true).map_err(|error| error.to_string())
+                suspect_tree::record(&*self.disk(node(id)?), true).map_err(|error| error.to_string())?;
             }
             ["accept", "tree", "of", id] => {
                 self.process(node(id)?).peer.accept_tree();
-                suspect_tree::record(&*self.disk(node(id)?), false).map_err(|error| error.to_string())
+                suspect_tree::record(&*self.disk(node(id)?), false).map_err(|error| error.to_string())?;
             }
             ["initialize", id] => {
                 let disk = self.disk(node(id)?);
-                disk.create(Dir::DataRoot, "initialize").map_err(|error| error.to_string())
+                disk.create(Dir::DataRoot, "initialize").map_err(|error| error.to_string())?;
             }
             ["oracle", "of", id, "says", ref words @ ..] => {
                 let answer = match words {
@@ -285,84 +240,58 @@ impl World {
                     ["yes", "for", "1", "s"] => OracleAnswer::Yes { until: self.clock().instant + Millis(1000) },
                     _ => return Err("an oracle says yes or no".to_owned()),
                 };
+                if words[0] == "yes" {
+                    self.judge.alone.insert(node(id)?);
+                }
                 self.give(node(id)?, Input::Oracle(answer));
-                Ok(())
             }
             ["at", ref rest @ ..] => {
                 let (servers, step) = rest.split_at(rest.iter().take_while(|word| node(word).is_ok()).count());
-                nodes(servers)?.into_iter().try_for_each(|server| self.operator_step(server, step))
+                nodes(servers)?.into_iter().try_for_each(|server| self.operator_step(server, step))?;
             }
-            ["partition", ref sides @ ..] => self.partition(sides),
+            ["partition", ref sides @ ..] => self.partition(sides)?,
             ["heal"] => {
                 let held: Vec<_> = self.held.keys().copied().collect();
                 held.into_iter().for_each(|(from, to)| self.release(from, to));
-                Ok(())
             }
             ["disconnect", a, b] => {
                 let id = self.link_between(node(a)?, node(b)?).ok_or("they are not connected")?;
                 self.cut(id);
-                Ok(())
             }
             [id, "closes", "its", "election", "connection", "to", other] => {
-                self.close_election_connection(node(id)?, node(other)?);
-                Ok(())
+                self.close_election_connection(node(id)?, node(other)?)
             }
-            [id, "dials", other] => {
-                self.dial_election(node(id)?, node(other)?);
-                Ok(())
-            }
+            [id, "dials", other] => self.dial_election(node(id)?, node(other)?),
             ["wait", time, unit @ ("s" | "ms")] => {
                 let time: u64 = time.parse().map_err(|_| "how long?")?;
                 self.advance(if unit == "s" { time * 1000 } else { time });
-                Ok(())
             }
             ["metric", name, "of", id] => {
                 let gauges = self.process(node(id)?).metrics.repair.gauges();
                 let (_, value) = gauges.iter().find(|(known, _)| *known == name).ok_or("there is no such gauge")?;
                 self.print(format!("{id} {name} {value}"));
-                Ok(())
             }
-            ["show", ref servers @ ..] => {
-                self.show(&nodes(servers)?);
-                Ok(())
-            }
+            ["show", ref servers @ ..] => self.show(&nodes(servers)?),
             [from, "->", to, ref what @ ..] if !what.is_empty() => {
-                self.scripted_peer_sends(node(from)?, node(to)?, what)
+                self.scripted_peer_sends(node(from)?, node(to)?, what)?;
             }
             [id, "connects", "from", place @ ("home" | "elsewhere")] => {
-                self.settings.is_at_home.insert(node(id)?, place == "home");
-                Ok(())
+                _ = self.settings.is_at_home.insert(node(id)?, place == "home")
             }
-            [id, "is", "certified", "for", host] => {
-                self.settings.certificates.insert(node(id)?, host.to_owned());
-                Ok(())
-            }
-            [id, "falls", "quiet"] => {
-                self.scripted_peer_stops_pings(node(id)?);
-                Ok(())
-            }
+            [id, "is", "certified", "for", host] => _ = self.settings.certificates.insert(node(id)?, host.to_owned()),
+            [id, "falls", "quiet"] => self.scripted_peer_stops_pings(node(id)?),
             [name, ref rest @ ..] if name.len() == 1 && !rest.is_empty() => {
-                self.client_step(name.chars().next().unwrap_or('?'), rest)
+                let name = name.chars().next().unwrap_or('?');
+                match rest {
+                    ["connects", "to", id, rest @ ..] => self.client_connects(name, node(id)?, rest)?,
+                    ["leaves"] => self.client_leaves(name),
+                    ["ping"] => self.client_pings_once(name)?,
+                    ["falls", "silent"] => self.client_falls_silent(name)?,
+                    _ => self.client_requests(name, rest)?,
+                }
             }
-            _ => Err("there is no such step".to_owned()),
+            _ => return Err("there is no such step".to_owned()),
         }
-    }
-
-    fn client_step(&mut self, name: char, words: &[&str]) -> Result<(), String> {
-        match words {
-            ["connects", "to", id, rest @ ..] => self.client_connects(name, node(id)?, rest),
-            ["leaves"] => {
-                self.client_leaves(name);
-                Ok(())
-            }
-            ["ping"] => self.client_pings_once(name),
-            ["falls", "silent"] => self.client_falls_silent(name),
-            _ => self.client_requests(name, words),
-        }
-    }
-
-    fn role(&mut self, node: Node, role: &'static str) -> Result<(), String> {
-        self.settings.members.insert(node, role);
         Ok(())
     }
 
@@ -373,14 +302,13 @@ impl World {
         self.settings.members.entry(node).or_insert("participant");
         let machine = Server::default();
         let logged = zxids(txns);
+        self.judge.new_disk(node, logged.iter().copied());
         if let Some(last) = logged.last() {
             initial_files::write(&machine.disk, Zxid::ZERO, &[], &logged);
             initial_files::write_record(&machine.disk, logged.iter().copied());
-            self.servers.insert(node, machine);
-            initial_files::write_epochs(&self.disk(node), last.epoch(), last.epoch());
-        } else {
-            self.servers.insert(node, machine);
+            initial_files::write_epochs(&machine.disk, last.epoch(), last.epoch());
         }
+        self.servers.insert(node, machine);
         Ok(())
     }
 
@@ -409,6 +337,7 @@ impl World {
         self.settings.members.entry(node).or_insert("participant");
         initial_files::write(&machine.disk, snapshot, &before, &logged);
         initial_files::write_record(&machine.disk, before.iter().chain(&logged).copied());
+        self.judge.new_disk(node, before.iter().chain(&logged).chain(later.iter().flatten()).copied());
         for holds in later {
             initial_files::write(&machine.disk, *holds.last().ok_or("a snapshot of nothing")?, &holds, &[]);
         }

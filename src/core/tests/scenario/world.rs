@@ -9,6 +9,7 @@ use zkd_core::wire::ids::LinkId;
 
 use super::client::Client;
 use super::connections::{Link, Message};
+use super::judge::Judge;
 use super::scripted_peers::ScriptedPeer;
 use super::server::{Server, Settings};
 use super::support::environment::ConnId;
@@ -39,7 +40,9 @@ const STEP_MS: u64 = 20;
 /// The time after the last step of a paragraph, ms.
 const PARAGRAPH_MS: u64 = 1000;
 
+#[derive(Default)]
 pub(crate) struct World {
+    pub(crate) judge: Judge,
     pub(crate) settings: Settings,
     pub(crate) now_ms: u64,
     events: BTreeMap<(u64, u64), Event>,
@@ -70,42 +73,22 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new() -> Self {
-        Self {
-            settings: Settings::default(),
-            now_ms: 0,
-            events: BTreeMap::new(),
-            number: 0,
-            servers: BTreeMap::new(),
-            scripted_peers: BTreeMap::new(),
-            clients: BTreeMap::new(),
-            links: Vec::new(),
-            connected_for_elections: BTreeSet::new(),
-            notified: BTreeMap::new(),
-            held: BTreeMap::new(),
-            queued: BTreeMap::new(),
-            held_transfers: BTreeMap::new(),
-            paused: BTreeMap::new(),
-            watched: BTreeSet::new(),
-            times: false,
-            pings: false,
-            began_ms: 0,
-            seen: Vec::new(),
-        }
-    }
-
     /// Executes the steps of one paragraph. Returns the output.
     pub(crate) fn run_paragraph(&mut self, steps: &[String]) -> Vec<String> {
         self.began_ms = self.now_ms;
         for step in steps {
-            if let Err(reason) = self.step(step) {
-                self.print(format!("NOT A STEP: {step}: {reason}"));
+            if let Some(txns) = step.strip_prefix("expect loss of ") {
+                self.judge.expected_losses.push(txns.to_owned());
+                continue;
             }
+            self.step(step).unwrap_or_else(|reason| panic!("invalid step {step:?}: {reason}"));
             self.advance(STEP_MS);
         }
         if !steps.is_empty() {
             self.advance(PARAGRAPH_MS);
         }
+        let expected = &self.judge.expected_losses;
+        assert!(expected.is_empty(), "[no loss] the paragraph expects the loss of {expected:?}");
         std::mem::take(&mut self.seen)
     }
 

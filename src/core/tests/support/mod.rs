@@ -4,8 +4,10 @@
 //! Tests of real server processes share `tests/process/support` instead.
 #![allow(dead_code, reason = "no test program uses all of it")]
 
+pub(crate) mod agreement;
 pub(crate) mod client_port;
 pub(crate) mod disk;
+pub(crate) mod durability;
 pub(crate) mod environment;
 pub(crate) mod executor;
 pub(crate) mod log_writer;

@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
 use zkd_core::wire::ids::{Epoch, SessionId, Zxid};
-use zkd_core::wire::proto::OpCode;
 use zkd_core::wire::txn::{LogEntry, Txn};
+
+use crate::support::agreement::{Histories, changes_nothing};
 
 /// All txns that any log ever had, and the txn before each.
 pub(crate) struct Lineage {
@@ -145,10 +146,10 @@ impl Lineage {
     }
 }
 
-/// Whether a txn is an error that belongs to no client.
-fn changes_nothing(body: &Bytes) -> bool {
-    let header = LogEntry::decode(body).expect("a txn that was proposed").header;
-    header.op == OpCode::ERROR && header.session == SessionId::NONE
+impl Histories<Zxid> for Lineage {
+    fn holds(&self, later: Zxid, earlier: Zxid) -> bool {
+        Self::holds(self, later, earlier)
+    }
 }
 
 fn stores_secret(body: &Bytes) -> bool {

@@ -1,9 +1,7 @@
 //! The invariants of an ensemble: one file for each, with its source. They are checked with knowledge of all
-//! servers and clients, which no single server has.
+//! servers and clients, which no single server has. Agreement and durability are in `support`: scenarios check them too.
 
-pub(crate) mod agreement;
 pub(crate) mod barrier;
-pub(crate) mod durability;
 pub(crate) mod exactly_once;
 pub(crate) mod leaders;
 pub(crate) mod lineage;
@@ -28,9 +26,7 @@ use zkd_core::wire::ids::{Epoch, LinkId, SessionId, Zxid};
 use zkd_core::wire::proto::{ErrorCode, OpCode, OpKind, ReplyHeader};
 use zkd_core::wire::txn::LogEntry;
 
-use self::agreement::Agreement;
 use self::barrier::Barrier;
-use self::durability::Durability;
 use self::exactly_once::ExactlyOnce;
 use self::leaders::Leaders;
 use self::lineage::Lineage;
@@ -43,13 +39,15 @@ use super::client::Pending;
 use super::model::Model;
 use super::plan::Plan;
 use super::requests::ANCHOR;
+use super::support::agreement::Agreement;
+use super::support::durability::Durability;
 
 /// Everything that the invariants need to know about servers, clients and txns.
 pub(crate) struct Invariants {
     pub(crate) lineage: Lineage,
     pub(crate) leaders: Leaders,
-    pub(crate) agreement: Agreement,
-    pub(crate) durability: Durability,
+    pub(crate) agreement: Agreement<Zxid>,
+    pub(crate) durability: Durability<Zxid>,
     pub(crate) members: Members,
     promises: Promises,
     pub(crate) states: States,
@@ -203,7 +201,7 @@ impl Invariants {
     /// A server sends a snapshot with a zxid that it has not applied.
     pub(crate) fn snapshot_sent_ahead(&mut self, node: usize, zxid: Zxid) {
         self.lineage.anticipate(zxid, self.durability.logged[node]);
-        self.durability.make_canonical(&self.lineage);
+        self.durability.make_canonical(|zxid| self.lineage.canonical(zxid));
         self.agreement.committed = self.lineage.canonical(self.agreement.committed);
     }
 
@@ -277,19 +275,12 @@ impl Invariants {
         self.durability.snapshot(&self.lineage, node, self.lineage.canonical(zxid));
     }
 
-    /// A server begins to remove everything after `zxid` from its disk. A crash may now leave or remove any of that.
     pub(crate) fn forgetting(&mut self, node: usize, zxid: Zxid) {
-        let zxid = self.lineage.canonical(zxid);
-        if self.lineage.holds(self.durability.durable[node], zxid) {
-            self.durability.durable[node] = zxid;
-        }
+        self.durability.forgetting(&self.lineage, node, self.lineage.canonical(zxid));
     }
 
-    /// A server has removed everything after `zxid` from its disk.
     pub(crate) fn forgotten(&mut self, node: usize, zxid: Zxid) {
-        let zxid = self.lineage.canonical(zxid);
-        self.durability.durable[node] = zxid;
-        self.durability.replacement_ended(node);
+        self.durability.forgotten(node, self.lineage.canonical(zxid));
     }
 
     /// A server reports its role.
@@ -316,7 +307,9 @@ impl Invariants {
     /// A server considers all txns up to `committed` as committed.
     fn commits(&mut self, node: usize, committed: Zxid) {
         let committed = self.lineage.canonical(committed);
-        let new = self.agreement.commits(&self.lineage, &name(node), committed);
+        let before = self.agreement.committed;
+        self.agreement.commits(&self.lineage, &name(node), committed);
+        let new = self.lineage.between(before, self.agreement.committed);
         self.txns += new.len();
         for zxid in new {
             let members = self.members.committed(&self.lineage, zxid);
