@@ -35,7 +35,7 @@ fn run_scenario(scenario: &Scenario) -> String {
     let mut world = World::default();
     let mut text = Vec::new();
     for paragraph in &scenario.paragraphs {
-        let output = world.run_paragraph(&paragraph.steps);
+        let output = warnings::collect(|| world.run_paragraph(&paragraph.steps));
         text.push(paragraph.with(&output));
     }
     text.join("\n\n") + "\n"
@@ -67,16 +67,23 @@ fn difference(expected: &str, found: &str) -> String {
 fn every_scenario_gives_the_expected_output() {
     let update = std::env::var_os("UPDATE_SCENARIOS").is_some();
     let mut failures = String::new();
+    let mut results = Vec::new();
     for path in scenario_files() {
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let expected = std::fs::read_to_string(&path).expect("a scenario");
-        let scenario = Scenario::parse(&expected);
-        let result = std::panic::catch_unwind(|| warnings::collect(|| run_scenario(&scenario)));
-        match result {
-            Ok(found) if found == expected => {}
-            Ok(found) if update => std::fs::write(&path, found).expect("the scenario rewritten"),
-            Ok(found) => failures += &format!("{name}, {}\n", difference(&expected, &found)),
-            Err(_) => failures += &format!("{name} does not come to its end; see above\n"),
+        match std::panic::catch_unwind(|| run_scenario(&Scenario::parse(&expected))) {
+            Ok(found) => results.push((path, expected, found)),
+            Err(_) => failures += &format!("{} does not come to its end; see above\n", path.display()),
+        }
+    }
+    if failures.is_empty() && std::env::var_os("SCENARIO").is_none() {
+        let unused = warnings::unused_names(&results.iter().map(|(_, _, found)| found.as_str()).collect::<String>());
+        assert!(unused.is_empty(), "no server uses the wording of {unused:?}: update wording.toml");
+    }
+    for (path, expected, found) in results.iter().filter(|(_, expected, found)| expected != found) {
+        if update {
+            std::fs::write(path, found).expect("the scenario rewritten");
+        } else {
+            failures += &format!("{}, {}\n", path.display(), difference(expected, found));
         }
     }
     assert!(

@@ -6,6 +6,7 @@ use zkd_core::wire::ids::Sid;
 
 use super::steps::node;
 use super::support::environment::Environment;
+use super::warnings::named;
 use super::world::{Node, World};
 
 impl World {
@@ -26,7 +27,7 @@ impl World {
             })),
             ["status"] => {
                 let line = describe(&self.process(at).status);
-                self.print(format!("{at}: {line}"));
+                self.print(format!("{at}: {}", named(&line)));
                 return Ok(());
             }
             _ => return Err("an operator has no such step".to_owned()),
@@ -39,7 +40,7 @@ impl World {
     pub(crate) fn print_verdict(&mut self, node: Node, before: &RoleStatus, now: &RoleStatus) {
         match now.move_verdict.as_ref().filter(|_| now.move_verdict != before.move_verdict).map(|new| &new.successor) {
             Some(Ok(successor)) => self.print(format!("{node} reports: the successor is {}", successor.0)),
-            Some(Err(reason)) => self.print(format!("{node} reports: {reason}")),
+            Some(Err(reason)) => self.print(format!("{node} reports: {}", named(reason))),
             None => {}
         }
     }
