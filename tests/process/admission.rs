@@ -10,7 +10,7 @@ use serde_json::Value;
 use zkd_core::wire::ids::Sid;
 
 use crate::members::expect;
-use crate::support::hosts::has_own_hosts;
+use crate::support::hosts::require_own_hosts;
 use crate::support::site::{Site, said};
 use crate::support::{ADMIN_SERVER, Authority, Server, admin_address, eventually, zkd};
 
@@ -181,10 +181,9 @@ fn documented(row: &str) -> Vec<bool> {
 }
 
 #[test]
+#[cfg_attr(not(target_env = "gnu"), ignore = "needs hosts.c")]
 fn each_kind_of_caller_can_do_what_the_manual_says() {
-    if !has_own_hosts() {
-        return;
-    }
+    require_own_hosts();
     for batch in Caller::ALL.chunks(2) {
         thread::scope(|scope| {
             for (kind, row) in batch {
@@ -200,10 +199,9 @@ fn each_kind_of_caller_can_do_what_the_manual_says() {
 }
 
 #[test]
+#[cfg_attr(not(target_env = "gnu"), ignore = "needs hosts.c")]
 fn an_application_on_a_members_host_is_no_operator() {
-    if !has_own_hosts() {
-        return;
-    }
+    require_own_hosts();
     let trial = Trial::start(Caller::Member);
     assert!(trial.is_operator());
     let only_for_clients = trial.authority.issue(&trial.caller.host_name(), &[ExtendedKeyUsagePurpose::ClientAuth]);
@@ -232,10 +230,9 @@ fn certificates_with_only_addresses_prove_entries_with_names() {
 }
 
 #[test]
+#[cfg_attr(not(target_env = "gnu"), ignore = "needs hosts.c")]
 fn members_that_share_a_revoked_certificate_keep_their_quorum() {
-    if !has_own_hosts() {
-        return;
-    }
+    require_own_hosts();
     let authority = Authority::new();
     let mut servers = [(); 2].map(|()| Server::with_quorum_tls(&authority));
     let shared = authority.issue("*.localhost", &[]);

@@ -12,7 +12,7 @@ use x509_parser::pem::Pem;
 use zkd_client::{CreateMode, Watch};
 use zkd_core::wire::proto::ErrorCode;
 
-use crate::support::hosts::{has_own_hosts, resolve_host_names};
+use crate::support::hosts::{has_own_hosts, require_own_hosts, resolve_host_names};
 use crate::support::site::{SERVERS_MAX, Site, StopFlag, copy_files, said};
 use crate::support::{self, command, eventually};
 
@@ -216,11 +216,10 @@ fn a_forgotten_member_is_named_until_it_is_back_or_replaced() {
 }
 
 #[test]
+#[cfg_attr(not(target_env = "gnu"), ignore = "needs hosts.c")]
 fn status_names_a_server_with_the_myid_of_another_member() {
     // On one address, it could not open the ports of that member.
-    if !has_own_hosts() {
-        return;
-    }
+    require_own_hosts();
     let mut site = Site::start("--setting quorumListenOnAllIPs=true");
     site.stop(3, Signal::TERM);
     fs::remove_dir_all(site.path("data/3/version-2")).expect("removed");

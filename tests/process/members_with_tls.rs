@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use zkd_core::wire::ids::Sid;
 
 use crate::members::{expect, member};
-use crate::support::hosts::has_own_hosts;
+use crate::support::hosts::require_own_hosts;
 use crate::support::site::{Site, said};
 use crate::support::{ADMIN_SERVER, Authority, Server, eventually, zkd};
 
@@ -128,10 +128,9 @@ impl LoneLeader {
 }
 
 #[test]
+#[cfg_attr(not(target_env = "gnu"), ignore = "needs hosts.c")]
 fn a_server_that_is_not_a_member_needs_a_server_certificate_for_its_host_and_is_named() {
-    if !has_own_hosts() {
-        return;
-    }
+    require_own_hosts();
     let leader = LoneLeader::start("");
     leader.expect_refusal(&leader.launch_stranger(Some(&leader.server.host_name()), &[]));
     leader.expect_refusal(&leader.launch_stranger(None, &[ExtendedKeyUsagePurpose::ClientAuth]));
@@ -148,10 +147,9 @@ fn a_server_that_is_not_a_member_needs_a_server_certificate_for_its_host_and_is_
 }
 
 #[test]
+#[cfg_attr(not(target_env = "gnu"), ignore = "needs hosts.c")]
 fn the_setting_for_reverse_lookups_admits_a_wildcard_or_refuses_all_but_members() {
-    if !has_own_hosts() {
-        return;
-    }
+    require_own_hosts();
     let lenient = LoneLeader::start("ssl.quorum.allowReverseDnsLookup=true\n");
     lenient.launch_stranger(Some("*.localhost"), &[]).wait_until_serving();
     let strict = LoneLeader::start("ssl.quorum.allowReverseDnsLookup=false\n");
@@ -159,10 +157,9 @@ fn the_setting_for_reverse_lookups_admits_a_wildcard_or_refuses_all_but_members(
 }
 
 #[test]
+#[cfg_attr(not(target_env = "gnu"), ignore = "needs hosts.c")]
 fn a_host_with_a_final_dot_matches_its_certificate() {
-    if !has_own_hosts() {
-        return;
-    }
+    require_own_hosts();
     let authority = Authority::new();
     let mut servers = [(); 2].map(|()| Server::with_quorum_tls(&authority));
     let entries = servers[0].member_line(Sid(1)) + &servers[1].member_line(Sid(2));

@@ -31,6 +31,11 @@ pub(crate) fn has_own_hosts() -> bool {
     cfg!(all(target_os = "linux", target_env = "gnu")) && std::env::var_os("ZKD_TEST_BINARY").is_none()
 }
 
+/// Fails a test that shows nothing if all members share one address. `scripts/test-arm64` skips such tests by name.
+pub(crate) fn require_own_hosts() {
+    assert!(has_own_hosts(), "this test needs hosts.c, which ZKD_TEST_BINARY may be unable to load: use --skip");
+}
+
 /// The host of one member.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Host {
