@@ -49,10 +49,11 @@ const FAILURE: &str = "failure";
 const CREATE: &str = "create";
 const DELETE: &str = "delete";
 const SET_DATA: &str = "setData";
+const SET_ACL: &str = "setAcl";
 const MULTI: &str = "multiOperation";
 
 impl AuditRecord {
-    /// Returns `None` for operations that Apache does not write to its audit log.
+    /// Returns `None` for a sync and for the end of a session, which Apache does not write to its audit log.
     pub(super) fn new(
         header: RequestHeader,
         body: &[u8],
@@ -70,10 +71,11 @@ impl AuditRecord {
             | OpCode::CREATE_IF_NOT_EXISTS => CREATE,
             OpCode::DELETE | OpCode::TRY_REMOVE | OpCode::REMOVE_RECURSIVE => DELETE,
             OpCode::SET_DATA => SET_DATA,
-            OpCode::SET_ACL => "setAcl",
+            OpCode::SET_ACL => SET_ACL,
             OpCode::MULTI => MULTI,
-            OpCode::RECONFIG => "reconfig",
-            _ => return None,
+            OpCode::SYNC | OpCode::CLOSE_SESSION => return None,
+            // `reconfig`, and any kind of write that is added later.
+            _ => op.name().unwrap_or("unknown"),
         };
         let users = auth.users(identities);
         let mut record =
@@ -145,7 +147,9 @@ impl AuditRecord {
             Txn::Create(_) => CREATE,
             Txn::Delete(_) => DELETE,
             Txn::SetData(_) => SET_DATA,
-            _ => return,
+            Txn::SetAcl(_) => SET_ACL,
+            Txn::Multi(_) => MULTI,
+            Txn::Check(..) | Txn::Error(_) | Txn::CreateSession(_) | Txn::CloseSession(_) => return,
         };
         let path = part.path();
         let requested = match part {
@@ -330,7 +334,17 @@ fn acl_text(acl: AclBytes<'_>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::proto::Perms;
+    use crate::wire::proto::{OpKind, Perms};
+
+    #[test]
+    fn every_write_has_a_record_except_the_end_of_a_session() {
+        let auth = AuthConfig::default();
+        for op in (-10_000..10_000).map(OpCode).filter(|op| op.kind() == OpKind::Write).chain([OpCode::SYNC]) {
+            let header = RequestHeader { xid: 1, op };
+            let record = AuditRecord::new(header, &[], SessionId(1), [127, 0, 0, 1].into(), &auth, &[]);
+            assert_eq!(record.is_some(), op != OpCode::CLOSE_SESSION && op != OpCode::SYNC, "{op:?}");
+        }
+    }
 
     #[test]
     fn a_user_cannot_forge_a_line() {
