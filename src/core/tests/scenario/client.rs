@@ -17,6 +17,7 @@ use super::support::environment::Environment;
 use super::world::{Event, Node, World};
 
 /// A client of a scenario. Its name is a letter.
+#[derive(Default)]
 pub(crate) struct Client {
     pub(crate) server: Node,
     connection: u32,
@@ -181,20 +182,7 @@ impl World {
             }
             self.client_lost(id_of(name, connection));
         }
-        let client = self.clients.entry(name).or_insert_with(|| Client {
-            server: to,
-            connection: 0,
-            open: false,
-            session: SessionId::NONE,
-            password: [0; 16],
-            timeout_ms,
-            silent: false,
-            awaits_ping: false,
-            seen: Zxid::ZERO,
-            xid: 0,
-            pending: VecDeque::new(),
-            input: BytesMut::new(),
-        });
+        let client = self.clients.entry(name).or_insert_with(|| Client { timeout_ms, ..Client::default() });
         (client.server, client.open, client.silent) = (to, true, false);
         client.connection += 1;
         client.awaits_ping = false;

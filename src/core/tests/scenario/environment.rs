@@ -63,7 +63,7 @@ impl Environment for World {
             Output::RoleStatus(role_status) => self.print_role(node, role_status),
             Output::Listen(Some(LearnerPort::Quorum)) => self.become_role(node, Role::Leading, ""),
             Output::Dial { server: to, .. } => {
-                let observes = self.members(node).observes(Sid(node), self.settings.observer_writes);
+                let observes = self.members(node).observes(Sid(node), self.settings.quorum.observer_writes);
                 let role = if observes { Role::Observing } else { Role::Following };
                 self.become_role(node, role, &format!(" leader={}", to.0));
             }

@@ -224,7 +224,7 @@ impl World {
                 let applied = txns.up_to(agreement.committed, start.zxid);
                 if transfers.get(&node).is_some_and(|(zxid, _)| *zxid == start.zxid) {
                     durability.installed(at, transfers.remove(&node).expect("a transfer").1);
-                } else if !self.settings.observer_writes && !txns.holds(last, applied) {
+                } else if !self.settings.quorum.observer_writes && !txns.holds(last, applied) {
                     // An observer without a log has applied only what is committed.
                     durability.installed(at, applied);
                 }

@@ -32,38 +32,20 @@ pub(crate) struct Settings {
     pub(crate) members: BTreeMap<Node, &'static str>,
     pub(crate) groups: Vec<(u64, Vec<Sid>)>,
     pub(crate) weights: Vec<(Sid, u64)>,
-    /// `zookeeper.commitLogCount`.
-    pub(crate) history_txns: usize,
+    pub(crate) quorum: QuorumConfig,
     /// `snapCount`.
     pub(crate) snapshot_txns: u64,
-    /// `leader.maxConcurrentSnapSyncs` and `leader.maxConcurrentDiffSyncs`.
-    pub(crate) syncs_max: usize,
-    /// `zookeeper.forceSnapshotSync`.
-    pub(crate) force_snapshot: bool,
     pub(crate) limits: PeerLimits,
-    pub(crate) leader_serves: bool,
-    pub(crate) local_sessions: bool,
     /// Off in most scenarios, whose zxids would all be higher by one.
     pub(crate) generates_secret: bool,
-    pub(crate) read_only_mode: bool,
-    pub(crate) keeps_connections: bool,
-    pub(crate) commits_early: bool,
-    pub(crate) connect_retry_ms: u64,
-    /// `connectToLearnerMasterLimit`, in ticks.
-    pub(crate) connect_limit: Option<u32>,
     /// How long a server waits for a better vote.
     pub(crate) finalize_wait_ms: u64,
     /// The delay of the network between the servers, one way.
     pub(crate) latency_ms: u64,
-    pub(crate) peer_timeout_ms: u64,
-    pub(crate) sync_limit: u32,
     pub(crate) epoch_txns_max: u32,
-    /// `observerMasterPort` is set on all servers.
-    pub(crate) observer_masters: bool,
     /// `zookeeper.db.autocreate`.
     pub(crate) autocreate: bool,
     pub(crate) bootstraps_once: bool,
-    pub(crate) observer_writes: bool,
     /// The server is standalone.
     pub(crate) standalone: bool,
     pub(crate) self_repair: bool,
@@ -83,28 +65,24 @@ impl Default for Settings {
             members: BTreeMap::new(),
             groups: Vec::new(),
             weights: Vec::new(),
-            history_txns: 500,
+            quorum: QuorumConfig {
+                init_limit: 10,
+                sync_limit: 5,
+                commit_log_count: 500,
+                snap_syncs_max: 10,
+                diff_syncs_max: 10,
+                observer_election_ms: 1,
+                connect_retry_ms: 100,
+                ..QuorumConfig::default()
+            },
             snapshot_txns: 100_000,
-            syncs_max: 10,
-            force_snapshot: false,
             limits: PeerLimits::NONE,
-            leader_serves: true,
-            local_sessions: false,
             generates_secret: false,
-            read_only_mode: false,
-            keeps_connections: true,
-            commits_early: false,
-            connect_retry_ms: 100,
-            connect_limit: None,
             finalize_wait_ms: 200,
             latency_ms: 0,
-            peer_timeout_ms: QuorumConfig::default().peer_timeout_ms,
-            sync_limit: 5,
             epoch_txns_max: u32::MAX - 1,
-            observer_masters: false,
             autocreate: true,
             bootstraps_once: false,
-            observer_writes: true,
             standalone: false,
             self_repair: true,
             reconfig_enabled: false,
@@ -196,27 +174,6 @@ impl World {
 
     fn rules(&self, node: Node, auth: &Arc<AuthConfig>) -> PeerConfig {
         let settings = &self.settings;
-        let quorum = QuorumConfig {
-            init_limit: 2 * settings.sync_limit,
-            sync_limit: settings.sync_limit,
-            leader_serves: settings.leader_serves,
-            commit_log_count: settings.history_txns,
-            force_snapshot_sync: settings.force_snapshot,
-            snap_syncs_max: settings.syncs_max,
-            diff_syncs_max: settings.syncs_max,
-            local_sessions: settings.local_sessions,
-            local_sessions_upgrade: settings.local_sessions,
-            read_only_mode: settings.read_only_mode,
-            observer_writes: settings.observer_writes,
-            observer_master_port: settings.observer_masters.then_some(2191),
-            observer_election_ms: 1,
-            keeps_connections: settings.keeps_connections,
-            commits_early: settings.commits_early,
-            connect_retry_ms: settings.connect_retry_ms,
-            connect_limit: settings.connect_limit,
-            peer_timeout_ms: settings.peer_timeout_ms,
-            ..QuorumConfig::default()
-        };
         PeerConfig {
             generated_secret: settings.generates_secret.then(|| zkd_core::config::Secret(format!("{node:032}"))),
             sid: Sid(node),
@@ -225,7 +182,7 @@ impl World {
                 reconfig: settings.reconfig_enabled,
                 standalone: settings.standalone_enabled,
                 snapshot_txns: Some(settings.snapshot_txns),
-                quorum,
+                quorum: settings.quorum.clone(),
                 ..Config::default()
             }),
             auth: Arc::clone(auth),
@@ -267,7 +224,7 @@ impl World {
             },
             is_member: !self.settings.standalone,
             tree: TREE,
-            history_txns: self.settings.history_txns,
+            history_txns: self.settings.quorum.commit_log_count,
             log_files: LogFiles::Exact,
         };
         let (is_enabled, now) = (self.settings.self_repair, self.clock());

@@ -81,6 +81,10 @@ pub(crate) fn node(word: &str) -> Result<Node, String> {
     word.parse().map_err(|_| format!("{word:?} is no server"))
 }
 
+fn number<T: std::str::FromStr>(word: &str) -> Result<T, String> {
+    word.parse().map_err(|_| format!("{word:?} is no number"))
+}
+
 fn nodes(words: &[&str]) -> Result<Vec<Node>, String> {
     words.iter().map(|word| node(word)).collect()
 }
@@ -124,14 +128,11 @@ impl World {
                 self.add_scripted_peer(node(id)?);
             }
             ["group", ref members @ ..] => {
-                let number = self.settings.groups.len() as u64 + 1;
+                let group = self.settings.groups.len() as u64 + 1;
                 let sids = nodes(members)?.into_iter().map(Sid).collect();
-                self.settings.groups.push((number, sids));
+                self.settings.groups.push((group, sids));
             }
-            ["weight", id, weight] => {
-                let weight = weight.parse().map_err(|_| "a weight is a number")?;
-                self.settings.weights.push((Sid(node(id)?), weight));
-            }
+            ["weight", id, weight] => self.settings.weights.push((Sid(node(id)?), number(weight)?)),
             ["set", ref setting @ ..] => self.set(setting)?,
             ["times"] => self.times = true,
             ["watch", id] => _ = self.watched.insert(node(id)?),
@@ -263,8 +264,7 @@ impl World {
             }
             [id, "dials", other] => self.dial_election(node(id)?, node(other)?),
             ["wait", time, unit @ ("s" | "ms")] => {
-                let time: u64 = time.parse().map_err(|_| "how long?")?;
-                self.advance(if unit == "s" { time * 1000 } else { time });
+                self.advance(number::<u64>(time)? * if unit == "s" { 1000 } else { 1 })
             }
             ["metric", name, "of", id] => {
                 let gauges = self.process(node(id)?).metrics.repair.gauges();
@@ -328,7 +328,6 @@ impl World {
                 ["log", txns] => logged = zxids(txns),
                 ["epochs", both] => {
                     let (accepted, current) = both.split_once('/').ok_or("accepted/current")?;
-                    let number = |text: &str| text.parse::<i32>().map_err(|error| error.to_string());
                     epochs = Some((number(accepted)?, number(current)?));
                 }
                 other => return Err(format!("{other:?}")),
@@ -351,35 +350,39 @@ impl World {
 
     fn set(&mut self, words: &[&str]) -> Result<(), String> {
         let settings = &mut self.settings;
-        let number = || words.get(1).and_then(|word| word.parse::<u64>().ok()).ok_or("a number is missing");
         match words {
-            ["window", _] => settings.history_txns = usize::try_from(number()?).map_err(|error| error.to_string())?,
-            ["snapshots", _] => settings.snapshot_txns = number()?,
-            ["syncs", _] => settings.syncs_max = usize::try_from(number()?).map_err(|error| error.to_string())?,
-            ["leaderServes", "no"] => settings.leader_serves = false,
+            ["window", value] => settings.quorum.commit_log_count = number(value)?,
+            ["snapshots", value] => settings.snapshot_txns = number(value)?,
+            ["syncs", value] => {
+                settings.quorum.snap_syncs_max = number(value)?;
+                settings.quorum.diff_syncs_max = number(value)?;
+            }
+            ["leaderServes", "no"] => settings.quorum.leader_serves = false,
             ["generatedSecret"] => settings.generates_secret = true,
-            ["localSessions"] => settings.local_sessions = true,
-            ["retryMs", _] => settings.connect_retry_ms = number()?,
-            ["connectLimit", _] => {
-                settings.connect_limit = Some(u32::try_from(number()?).map_err(|error| error.to_string())?);
+            ["localSessions"] => {
+                settings.quorum.local_sessions = true;
+                settings.quorum.local_sessions_upgrade = true;
             }
-            ["finalizeMs", _] => settings.finalize_wait_ms = number()?,
-            ["latencyMs", _] => settings.latency_ms = number()?,
-            ["peerTimeoutMs", _] => settings.peer_timeout_ms = number()?,
-            ["syncLimit", _] => settings.sync_limit = u32::try_from(number()?).map_err(|error| error.to_string())?,
-            ["masters"] => settings.observer_masters = true,
-            ["earlyCommit", "true"] => settings.commits_early = true,
-            ["keepClientConnections", "false"] => settings.keeps_connections = false,
+            ["retryMs", value] => settings.quorum.connect_retry_ms = number(value)?,
+            ["connectLimit", value] => settings.quorum.connect_limit = Some(number(value)?),
+            ["finalizeMs", value] => settings.finalize_wait_ms = number(value)?,
+            ["latencyMs", value] => settings.latency_ms = number(value)?,
+            ["peerTimeoutMs", value] => settings.quorum.peer_timeout_ms = number(value)?,
+            ["syncLimit", value] => {
+                settings.quorum.sync_limit = number(value)?;
+                settings.quorum.init_limit = 2 * settings.quorum.sync_limit;
+            }
+            ["masters"] => settings.quorum.observer_master_port = Some(2191),
+            ["earlyCommit", "true"] => settings.quorum.commits_early = true,
+            ["keepClientConnections", "false"] => settings.quorum.keeps_connections = false,
             ["memoryForOneTree"] => settings.limits.replaced_tree_bytes_max = 0,
-            ["forceSnapshotSync"] => settings.force_snapshot = true,
-            ["epochTxns", _] => {
-                settings.epoch_txns_max = u32::try_from(number()?).map_err(|error| error.to_string())?
-            }
+            ["forceSnapshotSync"] => settings.quorum.force_snapshot_sync = true,
+            ["epochTxns", value] => settings.epoch_txns_max = number(value)?,
             ["selfRepair", "false"] => settings.self_repair = false,
-            ["readonlymode"] => settings.read_only_mode = true,
+            ["readonlymode"] => settings.quorum.read_only_mode = true,
             ["autocreate", "no"] => settings.autocreate = false,
             ["bootstrapOnce"] => settings.bootstraps_once = true,
-            ["syncEnabled", "false"] => settings.observer_writes = false,
+            ["syncEnabled", "false"] => settings.quorum.observer_writes = false,
             ["alone"] => settings.standalone = true,
             ["together"] => settings.standalone = false,
             ["reconfig"] => settings.reconfig_enabled = true,
