@@ -2,11 +2,12 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd_core::database::storage::recovery::{RecoveryOptions, RecoveryTarget, recover};
+use zkd_core::database::storage::recovery::{RecoveryOptions, RecoveryTarget};
 use zkd_core::database::storage::snapshot::Trailer;
 use zkd_core::database::storage::snapshot_body::SnapshotSink;
 use zkd_core::database::storage::{Dir, MemoryDisk};
 use zkd_core::database::tree::{StoredStat, Tree, TreeOptions};
+use zkd_core::files::load::recover;
 use zkd_core::wire::ids::{SessionId, Zxid};
 use zkd_core::wire::proto::AclBytes;
 use zkd_core::wire::txn::LogEntry;

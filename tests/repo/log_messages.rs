@@ -40,13 +40,13 @@ const PASSED_ON: [PassedOn; 6] = [
         explanation: "## A server does not start",
     },
     PassedOn {
-        file: "src/server/node/recovery/server_data.rs",
+        file: "src/core/files/start.rs",
         message: "{}",
         page: "docs/reference/log-messages.md",
         explanation: "but servers ignore it because of its name",
     },
     PassedOn {
-        file: "src/server/node/recovery/server_data.rs",
+        file: "src/core/files/start.rs",
         message: "{note}",
         page: "docs/reference/log-messages.md",
         explanation: "skipped a damaged snapshot",

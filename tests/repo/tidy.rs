@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use crate::{complain, is_in_program, root};
 
-/// The core's modules from the bottom up: one may import only from those before it. A module belongs to the longest path that
+/// The core's modules, and the folders of a running server, from the bottom up: one may import only from those before it. A module belongs to the longest path that
 /// contains it. Between the crates, the compiler checks this.
-const CORE_LAYERS: &[&str] = &[
+const LAYERS: &[&str] = &[
     "core::time",
     "core::pulse",
     "core::backoff",
@@ -34,6 +34,15 @@ const CORE_LAYERS: &[&str] = &[
     "core::replication::peer",
     "core::files",
     "core::operations",
+    "server::node::event_loop_handle",
+    "server::node::config",
+    "server::node::files",
+    "server::node::integrity",
+    "server::node::autopurge",
+    "server::node::backup",
+    "server::node::memory",
+    "server::node::ports",
+    "server::node::event_loop",
 ];
 
 /// Words that are forbidden in the sans-I/O core, and what to use instead.
@@ -79,12 +88,13 @@ const BYPASSES: [(&str, &str); 5] = [
 ];
 
 /// The modules in which conditions and bindings have to be written out: see CONTRIBUTING.md.
-const PLAIN_MODULES: [&str; 12] = [
+const PLAIN_MODULES: [&str; 13] = [
     "core::config",
     "core::database::auth",
     "core::database::pipeline",
     "core::database::session",
     "core::database::storage",
+    "core::files",
     "core::replication::peer",
     "core::replication::zab",
     "server::node",
@@ -174,7 +184,7 @@ fn is_within(path: &str, module: &str) -> bool {
 }
 
 fn layer(path: &str) -> Option<usize> {
-    (0..CORE_LAYERS.len()).filter(|at| is_within(path, CORE_LAYERS[*at])).max_by_key(|at| CORE_LAYERS[*at].len())
+    (0..LAYERS.len()).filter(|at| is_within(path, LAYERS[*at])).max_by_key(|at| LAYERS[*at].len())
 }
 
 /// The paths that a line of the core's `module` names with `crate::` or `super::`. A list in braces gives one for each
@@ -186,7 +196,7 @@ fn named_paths(module: &str, line: &str) -> Vec<String> {
     for word in line.split(|c| !is_part(c)) {
         let rest = word.trim_start_matches("super::");
         let path = match (word.strip_prefix("crate::"), (word.len() - rest.len()) / "super::".len()) {
-            (Some(path), _) => format!("core::{path}"),
+            (Some(path), _) => format!("{}::{path}", module.split("::").next().unwrap()),
             (None, 0) => continue,
             (None, ups) => {
                 let ancestors = module.split("::").take(module.split("::").count().saturating_sub(ups));
@@ -204,19 +214,19 @@ fn named_paths(module: &str, line: &str) -> Vec<String> {
 
 #[test]
 fn every_module_of_the_core_is_in_the_list_of_layers() {
-    let has_layers = |module: &str| module == "core::lib" || CORE_LAYERS.iter().any(|path| is_within(path, module));
+    let has_layers = |module: &str| module == "core::lib" || LAYERS.iter().any(|path| is_within(path, module));
     let homeless = |source: &&Source| {
         is_within(&source.module, "core") && layer(&source.module).is_none() && !has_layers(&source.module)
     };
     let complaints: Vec<_> =
         sources().iter().filter(homeless).map(|source| source.path.display().to_string()).collect();
-    complain("modules that CORE_LAYERS does not name", &complaints);
+    complain("modules that LAYERS does not name", &complaints);
 }
 
 #[test]
 fn every_listed_module_exists() {
     let sources = sources();
-    let listed = CORE_LAYERS.iter().copied().chain(PLAIN_MODULES).chain(REPORTS.map(|(module, _)| module));
+    let listed = LAYERS.iter().copied().chain(PLAIN_MODULES).chain(REPORTS.map(|(module, _)| module));
     let is_missing = |module: &&str| !sources.iter().any(|source| is_within(&source.module, module));
     complain("entries that match no file", &listed.filter(is_missing).map(str::to_owned).collect::<Vec<_>>());
 }

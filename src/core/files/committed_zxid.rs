@@ -36,3 +36,23 @@ pub(super) fn flush_committed(disk: &dyn Disk) -> io::Result<()> {
     disk.sync_file(Dir::Snapshots, COMMITTED_FILE)?;
     disk.sync_dir(Dir::Snapshots)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::storage::MemoryDisk;
+
+    #[test]
+    fn an_unwritten_file_names_no_txn_and_a_torn_one_is_damaged() {
+        let disk = MemoryDisk::new();
+        write_committed(&disk, Zxid::new(1, 10)).expect("writes");
+        assert_eq!(disk.get(Dir::Snapshots, COMMITTED_FILE).expect("there"), b"0x000000010000000a\n");
+        assert_eq!(read_committed(&disk).expect("reads"), Some(Zxid::new(1, 10)));
+        for (text, expected) in
+            [("", Some(Zxid::ZERO)), ("\0\0", Some(Zxid::ZERO)), ("ten\n", None), ("0x000000010", None)]
+        {
+            disk.put(Dir::Snapshots, COMMITTED_FILE, text);
+            assert_eq!(read_committed(&disk).expect("reads"), expected, "{text:?}");
+        }
+    }
+}

@@ -8,6 +8,7 @@ use std::io;
 use super::ServerDisk;
 use super::committed_zxid::{flush_committed, write_committed};
 use super::replacement::Replacement;
+use super::snapshot::write_tree;
 use crate::config::Compression;
 use crate::database::auth::SavedSettings;
 use crate::database::pipeline::Database;
@@ -17,7 +18,6 @@ use crate::database::storage::epochs::EpochFile;
 use crate::database::storage::last_backup::{BackupEnd, LAST_BACKUP_FILE};
 use crate::database::storage::snapshot::{SnapshotDigest, Trailer};
 use crate::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
-use crate::database::tree::WalkProgress;
 use crate::replication::zab::{Ensemble, EnsembleRecord, EpochHistory, EpochStart};
 use crate::time::WallTime;
 use crate::wire::ids::{Epoch, RESTORE_EPOCH_STEP, Zxid};
@@ -116,22 +116,17 @@ fn write_database(
     zxid: Zxid,
     progress: &mut dyn FnMut(u64) -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut step = Vec::with_capacity(2 * STEP_BYTES);
-    let snapshot = database.begin_snapshot(&mut step).ok_or_else(|| io::Error::other("a snapshot is being written"))?;
+    let mut head = Vec::new();
+    let snapshot = database.begin_transfer(&mut head);
     let tree = database.tree().digest();
     let digest = database.tree().options().digest.then_some(SnapshotDigest { zxid, version: TxnDigest::VERSION, tree });
     let written = write_snapshot(disk, &SnapshotFile::new(zxid, Compression::Plain), &mut |out| {
-        loop {
-            let state = database.continue_snapshot(snapshot, STEP_BYTES, &mut step);
-            out.write_body(&step)?;
-            progress(step.len() as u64)?;
-            step.clear();
-            match state {
-                WalkProgress::More => {}
-                WalkProgress::Done => return Ok(Trailer { digest, last_zxid: Some(zxid) }),
-                WalkProgress::Lost => return Err(io::Error::other("the snapshot was aborted")),
-            }
-        }
+        out.write_body(&head)?;
+        write_tree(out, &mut |step| {
+            let state = database.continue_snapshot(snapshot, STEP_BYTES, step);
+            progress(step.len() as u64).map(|()| state)
+        })?;
+        Ok(Trailer { digest, last_zxid: Some(zxid) })
     });
     database.end_snapshot(snapshot);
     written.map(drop)

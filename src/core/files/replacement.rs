@@ -5,6 +5,7 @@ use std::io;
 
 use super::{ServerDisk, VERSION_DIR};
 use crate::database::storage::Dir;
+use crate::database::storage::snapshot_files::list_snapshots;
 use crate::shell_word::quoted;
 
 /// The new database is written here, inside `dataDir`.
@@ -74,14 +75,16 @@ impl<D: ServerDisk> Drop for Replacement<'_, D> {
 ///
 /// # Errors
 /// Disk errors, and a swap that has moved the old database away but has not put the new one in its place.
-pub fn settle_earlier_replacement(disk: &impl ServerDisk) -> io::Result<()> {
+pub(super) fn settle_earlier_replacement(disk: &impl ServerDisk) -> io::Result<()> {
     let names = disk.names(Dir::DataRoot)?;
     let has_replacement = names.iter().any(|name| name != VERSION_DIR && name.starts_with(VERSION_DIR));
     if !has_replacement {
         return Ok(());
     }
     let is_interrupted = |old: &&String| old.strip_suffix(SWAP_SUFFIX).is_some_and(|new| names.contains(&new.into()));
-    if let Some(old) = names.iter().find(is_interrupted) {
+    if let Some(old) = names.iter().find(is_interrupted)
+        && list_snapshots(disk)?.is_empty()
+    {
         let old = quoted(&disk.describe(Dir::DataRoot, old));
         let current = quoted(&disk.describe(Dir::DataRoot, VERSION_DIR));
         return Err(io::Error::other(format!(

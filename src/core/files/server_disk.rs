@@ -1,6 +1,7 @@
 //! What the owner of a server's files needs from a disk, beyond reading and writing single files.
 
 use std::io::{self, Write};
+use std::ops::Deref;
 
 use crate::database::storage::{Dir, Disk};
 
@@ -52,3 +53,8 @@ pub trait ServerDisk: Disk + Sized {
         self.replace(Dir::Snapshots, name, fill)
     }
 }
+
+/// A pointer to a [`ServerDisk`] that others use as well.
+pub trait SharedDisk: Deref<Target: ServerDisk> {}
+
+impl<P: Deref<Target: ServerDisk>> SharedDisk for P {}

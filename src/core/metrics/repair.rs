@@ -24,8 +24,6 @@ pub struct RepairMetrics {
     pub is_outvoted: AtomicBool,
     /// Whether the tree has failed its digests at a start, and nothing has settled that.
     pub is_tree_suspect: AtomicBool,
-    /// Set when a leader's suspect tree has replaced this server's, until the files of the earlier one are kept.
-    pub has_copied_suspect_tree: AtomicBool,
     /// On a leader: the members with the same tree, if trees differ and none is replaced. Otherwise empty.
     tree_groups: Mutex<Vec<Vec<Sid>>>,
     /// How often damage was found in a file, at the start or by a scrub.

@@ -6,4 +6,3 @@ pub mod health;
 pub mod member_change;
 pub mod member_entry;
 pub mod member_steps;
-pub mod purge;

@@ -5,7 +5,7 @@ use std::io;
 
 use zkd_core::database::storage::log_files::LogFile;
 use zkd_core::database::storage::snapshot_files::SnapshotFile;
-use zkd_core::operations::purge::DataFiles;
+use zkd_core::files::purge::DataFiles;
 
 use super::directory::Directory;
 use super::volume::Volume;

@@ -1,6 +1,6 @@
-//! Loads the database from disk, when a server starts and after its log was truncated.
+//! Loads a database from disk with several threads. The commands do that here; a server does it in the same way.
 //!
-//! [`recover`] chooses the newest usable snapshot, reads it, and then applies the txns that the log has after it, all to a
+//! [`recover`](zkd_core::files::load::recover) chooses the newest usable snapshot, reads it, and then applies the txns that the log has after it, all to a
 //! [`DatabaseLoader`]. [`LoaderThreads`] share the work on the znodes of the snapshot.
 //!
 //! # Memory limits
@@ -18,56 +18,19 @@
 //! | bytes have changed | the checksums after the body and after each part of the trailer, or a record that cannot be parsed |
 //! | a znode has no parent, or is there twice | the thread that builds the tree; the reader learns it with a later batch, or at the end |
 //!
-//! In all these cases nothing of the snapshot is used. [`recover`] logs a warning and tries the next older snapshot, which needs
+//! In all these cases nothing of the snapshot is used. The start logs a warning and tries the next older snapshot, which needs
 //! more of the log. If the log does not have all txns after the older snapshot, or if no snapshot is good, all files stay as they are:
-//! a member waits for a leader's database ([`recover_or_repair`]), and a standalone server refuses to start.
+//! a member waits for a leader's database, and a standalone server refuses to start.
 //!
 //! If a snapshot is complete and only the digest of its tree is wrong, [`DatabaseLoader`] logs an error, and the server starts.
 
-use std::time::{Duration, Instant};
-
 use zkd_core::database::storage::Disk;
 use zkd_core::database::storage::read_until::{ReadDatabase, read_until};
-use zkd_core::database::storage::recovery::{Recovered, RecoveryError, RecoveryOptions, RecoveryTarget, recover};
-use zkd_core::database::storage::repair::{Damage, recover_or_repair};
-use zkd_core::database::storage::snapshot::Trailer;
-use zkd_core::database::storage::snapshot_body::{SnapshotBodyFault, SnapshotSink};
-use zkd_core::database::tree::StoredStat;
+use zkd_core::database::storage::recovery::RecoveryError;
 use zkd_core::replication::peer::DatabaseLoader;
-use zkd_core::wire::ids::{SessionId, Zxid};
-use zkd_core::wire::proto::AclBytes;
-use zkd_core::wire::txn::LogEntry;
+use zkd_core::wire::ids::Zxid;
 
 use super::LoaderThreads;
-
-/// Fills `loader` from disk.
-///
-/// # Errors
-/// As [`recover`].
-pub fn load_database(
-    disk: &dyn Disk,
-    options: &RecoveryOptions,
-    loader: &mut DatabaseLoader,
-) -> Result<Recovered, RecoveryError> {
-    loader.load_with(LoaderThreads::boxed);
-    recover(disk, options, loader)
-}
-
-/// Fills `loader` when a server starts. Also returns how long the snapshot took; the rest of the time went into the log.
-///
-/// # Errors
-/// As [`recover_or_repair`].
-pub fn load_database_timed(
-    disk: &dyn Disk,
-    options: &RecoveryOptions,
-    may_repair: bool,
-    loader: &mut DatabaseLoader,
-) -> Result<(Recovered, Option<Damage>, Duration), RecoveryError> {
-    loader.load_with(LoaderThreads::boxed);
-    let mut target = TimedLoader { loader, began: Instant::now(), snapshot_took: Duration::ZERO };
-    let (recovered, damage) = recover_or_repair(disk, options, may_repair, &mut target)?;
-    Ok((recovered, damage, target.snapshot_took))
-}
 
 /// Fills `loader` with the database as it was after `until`, or after the last txn if `until` is `None`. Changes nothing on disk.
 /// Returns `None` if there is no snapshot that is old enough.
@@ -83,66 +46,19 @@ pub fn load_database_until(
     read_until(disk, until, loader)
 }
 
-/// Passes everything on, and notes how long the snapshot took.
-struct TimedLoader<'a> {
-    loader: &'a mut DatabaseLoader,
-    began: Instant,
-    snapshot_took: Duration,
-}
-
-impl SnapshotSink for TimedLoader<'_> {
-    fn expect_bytes(&mut self, bytes: u64) {
-        self.loader.expect_bytes(bytes);
-    }
-
-    fn session(&mut self, id: SessionId, timeout_ms: i32) {
-        self.loader.session(id, timeout_ms);
-    }
-
-    fn acl(&mut self, key: i64, acl: AclBytes<'_>) {
-        self.loader.acl(key, acl);
-    }
-
-    fn znode(&mut self, path: &str, data: Option<&[u8]>, acl_key: i64, stat: &StoredStat) -> Result<(), String> {
-        self.loader.znode(path, data, acl_key, stat)
-    }
-
-    fn znodes(&mut self, records: &[u8]) -> Result<(), (usize, SnapshotBodyFault)> {
-        self.loader.znodes(records)
-    }
-
-    fn end(&mut self) -> Result<(), String> {
-        self.loader.end()
-    }
-}
-
-impl RecoveryTarget for TimedLoader<'_> {
-    fn reset(&mut self) {
-        self.loader.reset();
-    }
-
-    fn snapshot_loaded(&mut self, zxid: Zxid, trailer: &Trailer) {
-        self.snapshot_took = self.began.elapsed();
-        self.loader.snapshot_loaded(zxid, trailer);
-    }
-
-    fn apply(&mut self, entry: &LogEntry<'_>, body: &[u8]) -> Result<(), String> {
-        self.loader.apply(entry, body)
-    }
-
-    fn is_untouched(&self) -> bool {
-        self.loader.is_untouched()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use zkd_core::config::Compression;
     use zkd_core::database::pipeline::{Database, NewZnodeLoader, SameThreadLoader};
     use zkd_core::database::storage::MemoryDisk;
+    use zkd_core::database::storage::recovery::{Recovered, RecoveryOptions};
+    use zkd_core::database::storage::snapshot::Trailer;
     use zkd_core::database::storage::snapshot_body::{put_count, put_terminator, put_znode};
     use zkd_core::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
-    use zkd_core::database::tree::{ContentCrc, TreeOptions};
+    use zkd_core::database::tree::{ContentCrc, StoredStat, TreeOptions};
+    use zkd_core::files::load::recover;
+    use zkd_core::wire::ids::SessionId;
+    use zkd_core::wire::txn::LogEntry;
 
     use super::*;
 

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Mutex, MutexGuard};
 
 use zkd_core::config::Compression;
-use zkd_core::database::storage::recovery::{RecoveryNote, RecoveryOptions, RecoveryTarget, recover};
+use zkd_core::database::storage::recovery::{RecoveryNote, RecoveryOptions, RecoveryTarget};
 use zkd_core::database::storage::snapshot::Trailer;
 use zkd_core::database::storage::snapshot_body::{SnapshotSink, put_count, put_terminator};
 use zkd_core::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
@@ -16,6 +16,7 @@ use zkd_core::database::storage::txn_log::{
 };
 use zkd_core::database::storage::{Dir, Disk};
 use zkd_core::database::tree::StoredStat;
+use zkd_core::files::load::recover;
 use zkd_core::wire::ids::SessionId;
 use zkd_core::wire::proto::{AclBytes, ErrorCode, OpCode};
 use zkd_core::wire::txn::{LogEntry, Txn, TxnHeader};

@@ -1,8 +1,8 @@
 //! File I/O for the database. No other module opens its files.
 //!
-//! [`RealDisk`] is the [`Disk`](zkd_core::database::storage::Disk) of a running server, and [`load_database()`] reads the database
-//! from it at start. [`LogWriter`] is the thread that appends to the txn log and reports when txns are durable. File
-//! formats and decisions are in [`zkd_core::database::storage`].
+//! [`RealDisk`] is the [`Disk`](zkd_core::database::storage::Disk) of a running server.
+//! [`LogWriter`] is the thread that appends to the txn log and reports when txns are durable. File formats are in
+//! [`zkd_core::database::storage`], and decisions in [`zkd_core::files`].
 //!
 //! A server reaches its files only through a [`Directory`], never by a path: a path can come to lead to somebody else's files.
 
@@ -29,6 +29,8 @@ mod read_only_disk;
 mod real_disk;
 mod real_log_file;
 mod reporting_disk;
+#[cfg(test)]
+mod server_disk_tests;
 mod snapshot_reserve;
 mod volume;
 mod write_ahead;
@@ -43,7 +45,7 @@ pub use disk_usage::DiskUsage;
 pub use file_lock::LockableFile;
 pub use file_stamp::FileStamp;
 pub use gradual_removal::{FreeingPace, free_at_once, is_freeing, remove_gradually, wait_until_freed};
-pub use load_database::{load_database, load_database_timed, load_database_until};
+pub use load_database::load_database_until;
 pub use loader_threads::LoaderThreads;
 pub use log_padding::free_padding;
 pub use log_writer::{FlushConfig, LogOptions, LogReport, LogWriter, LogWriterStopped, WaitedTxns, WriterThread};

@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::fs::OFlags;
-use zkd_core::database::storage::disk::is_unfinished_file;
 use zkd_core::database::storage::log_files::LogFile;
 use zkd_core::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
 use zkd_core::database::storage::{Dir, Disk};
-use zkd_core::files::{DiskSpace, ServerDisk, VERSION_DIR};
+use zkd_core::files::{DiskSpace, ServerDisk, VERSION_DIR, remove_unfinished_files};
 
 use super::atomic_file::{NewFile, replace};
 use super::data_directory::{DataDirectory, LockResult, OwnFiles, Writer, are_same, lock};
@@ -52,6 +51,9 @@ pub enum OpenError {
         /// The underlying error.
         source: io::Error,
     },
+    /// What an earlier process has left unfinished cannot be cleared away.
+    #[error("{0}")]
+    Unfinished(io::Error),
     /// Another process uses the directory.
     #[error("{0} is in use by another server process; stop it, or give this server a different directory")]
     Locked(PathBuf),
@@ -83,7 +85,7 @@ impl RealDisk {
     /// See [`OpenError`].
     pub fn open(directories: &Directories) -> Result<Self, OpenError> {
         let disk = Self::lock(directories)?;
-        disk.remove_unfinished_files()?;
+        remove_unfinished_files(&disk).map_err(OpenError::Unfinished)?;
         Ok(disk)
     }
 
@@ -179,22 +181,6 @@ impl RealDisk {
         &self.reserve
     }
 
-    /// Removes unfinished snapshots and logs.
-    ///
-    /// # Errors
-    /// See [`OpenError`].
-    pub fn remove_unfinished_files(&self) -> Result<(), OpenError> {
-        for dir in [self.dir(Dir::Snapshots), self.dir(Dir::Logs)] {
-            let names = dir.names().map_err(io_at(dir.to_string()))?;
-            for name in names.into_iter().filter(|name| is_unfinished_file(name)) {
-                let path = dir.describe(&name);
-                tracing::info!("removing {path}, which was never finished");
-                remove_gradually(dir, &name).map_err(io_at(path))?;
-            }
-        }
-        Ok(())
-    }
-
     /// One of the four directories.
     #[must_use]
     pub fn dir(&self, dir: Dir) -> &Directory {
@@ -207,10 +193,7 @@ impl RealDisk {
     }
 
     /// [`Disk::replace`] for a snapshot, which may spend the reserve.
-    ///
-    /// # Errors
-    /// File system errors, and those of `fill`.
-    pub fn replace_snapshot(
+    fn replace_snapshot(
         &self,
         name: &str,
         piece_size: PieceSize,

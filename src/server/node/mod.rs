@@ -3,17 +3,18 @@
 //! [`Server::start`] shows the startup sequence. Then the event loop runs: it gives the peer its inputs and carries out its
 //! outputs.
 //!
+//! Each folder uses only those above it, which `tests/repo/tidy.rs` checks.
+//!
 //! | folder | contents |
 //! | --- | --- |
 //! | `config` | derived settings, keys and keytabs; applying a reload |
-//! | `recovery` | loading the database at startup |
-//! | `ports` | the election port, the quorum port and the HTTP ports |
-//! | `event_loop` | the only task that calls the peer, with its threads and its timer |
-//! | `files` | writing the log, snapshots and small files |
-//! | `integrity` | finding and replacing removed or damaged files |
+//! | `files` | the threads that write the log, snapshots and small files |
+//! | `integrity` | the threads that find and replace removed or damaged files |
 //! | `autopurge` | removing old files, and managing free disk space |
 //! | `backup` | the admin server's backup commands |
 //! | `memory` | watching the memory and the quotas |
+//! | `ports` | the election port, the quorum port and the HTTP ports |
+//! | `event_loop` | the only task that calls the peer, with its timer |
 
 #![warn(
     clippy::ignored_unit_patterns,
@@ -28,25 +29,25 @@ mod backup;
 mod clock;
 mod config;
 mod event_loop;
+mod event_loop_handle;
 mod files;
 mod integrity;
 mod memory;
 mod oracle_file;
 mod ports;
-mod recovery;
 mod server;
 mod server_error;
 mod server_view;
 mod service_manager;
+mod threads;
 
 pub use clock::SystemClock;
 pub use config::kerberos_keys::{KerberosKeys, KerberosKeysError, LoadedKeytab};
 pub use config::live_settings::LiveSettings;
 pub use config::settings::{ServerSettings, SettingsError};
 pub(crate) use config::tls_keys::TlsKeys;
-pub use event_loop::EventLoopHandle;
-pub use files::restart_files::{read_committed_zxid, write_committed_zxid};
-pub use recovery::recovery_advice::recovery_advice;
+pub use event_loop_handle::EventLoopHandle;
+pub use files::recovery_advice::recovery_advice;
 pub use server::Server;
 pub use server_error::ServerError;
 pub use service_manager::ServiceManager;

@@ -14,7 +14,7 @@ use zkd_core::time::Millis;
 use zkd_io::net::Clock;
 
 use super::config::settings::ServerSettings;
-use super::event_loop::EventLoopHandle;
+use super::event_loop_handle::EventLoopHandle;
 
 const READ_EVERY: Duration = Duration::from_millis(100);
 /// How long a yes is valid, measured from just before the file was read.

@@ -27,25 +27,26 @@ use super::config::live_settings::LiveSettings;
 use super::config::peer_config::peer_config;
 use super::config::settings::ServerSettings;
 use super::config::tls_keys::TlsKeys;
+use super::event_loop::EventLoop;
 use super::event_loop::output_executor::OutputExecutor;
 use super::event_loop::role_times::RoleTimes;
-use super::event_loop::threads::Threads;
-use super::event_loop::{EventLoop, EventLoopHandle};
+use super::event_loop_handle::EventLoopHandle;
+use super::files::RealFiles;
 use super::files::file_executor::FileExecutor;
 use super::files::file_queue::FileQueue;
 use super::files::log_files::{LogFiles, log_reports};
 use super::files::member_files::MemberFiles;
+use super::files::server_data::ServerData;
 use super::integrity::disk_watch::watch_disks;
 use super::integrity::file_watch::FileWatch;
-use super::integrity::needed_files::NeededFiles;
 use super::integrity::scrubber::start_scrubbing;
 use super::memory::memory_watch::watch_memory;
 use super::oracle_file::watch_oracle;
 use super::ports::ensemble_ports::EnsemblePorts;
 use super::ports::http_ports::HttpPorts;
-use super::recovery::server_data::ServerData;
 use super::server_error::ServerError;
 use super::server_view::{client_context, server_view};
+use super::threads::Threads;
 use crate::admin::{BackupService, ConfigReloader, ConsoleLogins, ServerView, announce, start_history, user_name};
 
 /// How long a start waits for the directories of a server that may be exiting.
@@ -76,8 +77,7 @@ pub struct Server {
     failures: mpsc::Receiver<String>,
     /// Receives the reason when the next start would not find this server's files.
     displaced: oneshot::Receiver<String>,
-    disk: Arc<RealDisk>,
-    needed: Arc<NeededFiles>,
+    files: Arc<RealFiles>,
     /// `None` on a standalone server.
     election_port: Option<ElectionPort>,
     console_logins: Option<Arc<ConsoleLogins>>,
@@ -119,12 +119,12 @@ impl Server {
         let election_port = ensemble_ports.as_ref().map(EnsemblePorts::election_port);
         let mut view = server_view(settings, started_at, &data, metrics, clock, &event_loop, tls_keys.all());
         view.info.admin_url = http_ports.admin_url();
-        let displaced = watch_disks(settings, &data.disk, &view.disks)?;
+        let displaced = watch_disks(settings, &data.files.disk, &view.disks)?;
         announce(&view);
         watch_oracle(settings, &view.clock, &event_loop)?;
         let log_reports = log_reports(settings, &view, &data, &event_loop, &failure_sender);
         let scrub = start_scrubbing(settings, &data.snapshots, &event_loop)?;
-        let log = LogFiles::open(settings, &data, log_reports, scrub)?;
+        let log = LogFiles::open(data.files.disk.log_dir(), settings.log, log_reports)?;
         let members = member_files(settings, &data);
         let file_watch = FileWatch::start(settings, &data, members.clone(), &event_loop)?;
         before_serving();
@@ -144,11 +144,22 @@ impl Server {
             event_loop: event_loop.clone(),
             host: settings.host,
             memory_source: settings.memory_source,
-            snapshot_dir: data.disk.dir(Dir::Snapshots).clone(),
+            snapshot_dir: data.files.disk.dir(Dir::Snapshots).clone(),
         };
         let backups = ServerBackups::new(settings, &data, &view, &event_loop);
+        let file_executor = FileExecutor {
+            log,
+            snapshots: data.snapshots.clone(),
+            members,
+            kept: data.kept,
+            scrub,
+            clock: Arc::clone(&view.clock),
+            event_loop: event_loop.clone(),
+            failures: failure_sender.clone(),
+            has_failed: false,
+        };
         let executor = OutputExecutor {
-            files: start_file_queue(settings, &data, log, members, &event_loop, &failure_sender)?,
+            files: FileQueue::start(file_executor, data.recorder)?,
             budget: settings.budget,
             metrics: Arc::clone(&view.metrics),
             event_loop: event_loop.clone(),
@@ -159,7 +170,7 @@ impl Server {
             ensemble: ensemble_ports.map(|ports| ports.with_client_port(settings, &client_port, &view)),
             history_changed: backups.history_changed(),
         };
-        let task = EventLoop::new(peer, executor, data.committed_zxid, Arc::clone(&view.clock))?;
+        let task = EventLoop::new(peer, executor, Arc::clone(&view.clock))?;
         view.pulse.beat(view.clock.now().instant, false);
         let event_loop_task = threads.event_loop.spawn(task.run(inbox));
         let reloader = start_reloader(live_settings)?;
@@ -179,8 +190,7 @@ impl Server {
             event_loop_task,
             failures,
             displaced,
-            disk: data.disk,
-            needed: data.needed,
+            files: data.files,
             election_port,
             console_logins,
         })
@@ -218,7 +228,7 @@ impl Server {
             failure = self.failures.recv() => {
                 let failure = failure.unwrap_or_else(|| "the event loop has exited".to_owned());
                 // That ends the log thread too.
-                let overwritten = self.disk.log_dir().overwritten_log();
+                let overwritten = self.files.disk.log_dir().overwritten_log();
                 Err(overwritten.map_or(ServerError::Failed(failure), ServerError::Displaced))
             }
             Ok(reason) = &mut self.displaced => self.stop(Some(reason)).await,
@@ -240,9 +250,9 @@ impl Server {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         self.view.disks.refresh();
-        let missing = self.needed.missing.lock().clone();
+        let missing = self.files.needed.missing.lock().clone();
         if let Some(reason) = displaced.or_else(|| self.view.disks.displacement()) {
-            return Err(ServerError::Displaced(with_whereabouts(reason, &self.disk, missing.as_deref())));
+            return Err(ServerError::Displaced(with_whereabouts(reason, &self.files.disk, missing.as_deref())));
         }
         if let Some(file) = missing {
             return Err(ServerError::Failed(format!(
@@ -303,7 +313,7 @@ fn new_peer(
 ) -> std::io::Result<QuorumPeer> {
     // A different seed from the database's: session ids depend on it, and clients must not learn from them how the database
     // hashes names.
-    let config = peer_config(settings, &data.database, metrics, random_seed(clock))?;
+    let config = peer_config(settings, &data.files.database, metrics, random_seed(clock))?;
     Ok(QuorumPeer::new(config, recovered, clock.now()))
 }
 
@@ -320,26 +330,6 @@ fn member_files(settings: &ServerSettings, data: &ServerData) -> Option<Arc<Mute
     let kept = Arc::clone(&data.kept);
     let files = MemberFiles::new(file, ensemble.me, membership, config.dynamic_file.clone(), metrics, kept);
     Some(Arc::new(Mutex::new(files)))
-}
-
-fn start_file_queue(
-    settings: &ServerSettings,
-    data: &ServerData,
-    log: LogFiles,
-    members: Option<Arc<Mutex<MemberFiles>>>,
-    event_loop: &EventLoopHandle,
-    failures: &mpsc::Sender<String>,
-) -> std::io::Result<FileQueue> {
-    FileQueue::start(FileExecutor {
-        log,
-        snapshots: data.snapshots.clone(),
-        members,
-        kept: Arc::clone(&data.kept),
-        is_member: settings.ensemble.is_some(),
-        event_loop: event_loop.clone(),
-        failures: failures.clone(),
-        has_failed: false,
-    })
 }
 
 /// Opens the client ports.

@@ -16,8 +16,8 @@ use zkd_io::net::{ClientContext, Clock, Connections, Throttles};
 use zkd_io::security::tls::Tls;
 
 use super::config::settings::{ServerSettings, absolute};
-use super::event_loop::EventLoopHandle;
-use super::recovery::server_data::ServerData;
+use super::event_loop_handle::EventLoopHandle;
+use super::files::server_data::ServerData;
 use crate::admin::{BackupRecord, FourLetterCommands, Peers, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK};
 
 /// `conf` reports this port for a server without a client port.
@@ -32,7 +32,7 @@ pub(super) fn server_view(
     event_loop: &EventLoopHandle,
     certificates: Vec<Arc<Tls>>,
 ) -> ServerView {
-    let database = &data.database;
+    let database = &data.files.database;
     let pulse = Arc::clone(&data.snapshots.pulse);
     let statistics = Arc::new(ServerStatistics::new(Arc::clone(&metrics), Arc::clone(&pulse)));
     statistics.unread.limit(database.read().unread_bytes_max());
@@ -60,7 +60,7 @@ pub(super) fn server_view(
         metrics,
         top: Arc::default(),
         history: Arc::default(),
-        backup: Arc::new(BackupRecord::load(&data.disk)),
+        backup: Arc::new(BackupRecord::load(&data.files.disk)),
         disks: Arc::default(),
         peers: Arc::new(Peers::new(settings.config.tls.clone())),
         certificates,

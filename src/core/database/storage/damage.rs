@@ -7,8 +7,8 @@ use rustix::io::Errno;
 use super::disk::{Dir, Disk};
 use super::recovery::RecoveryError;
 use super::snapshot::{FILE_END, SnapshotError, SnapshotFault, read_snapshot};
+use super::snapshot_body::Discard;
 use super::snapshot_files::{SnapshotFile, list_snapshots};
-use super::truncate::Discard;
 use super::txn_log::{END, LogError, LogFault, PREFIX_LENGTH, RECORD_OVERHEAD, ZXID_AT};
 use crate::config::Compression;
 use crate::wire::ids::Zxid;
@@ -22,7 +22,7 @@ const LEADING_ZEROS: usize = 4;
 
 /// Whether recovery has failed because files are damaged. It has not if the settings, the permissions or the version of the
 /// server do not fit the files.
-pub(super) fn is_damage(disk: &dyn Disk, error: &RecoveryError) -> bool {
+pub(crate) fn is_damage(disk: &dyn Disk, error: &RecoveryError) -> bool {
     match error {
         RecoveryError::Log(error) => is_log_damage(error),
         RecoveryError::LostWithSnapshot { .. } | RecoveryError::NoGoodSnapshot { .. } => true,
@@ -34,7 +34,7 @@ pub(super) fn is_damage(disk: &dyn Disk, error: &RecoveryError) -> bool {
 }
 
 /// As [`is_damage`], for an error in the log.
-pub(super) fn is_log_damage(error: &LogError) -> bool {
+pub(crate) fn is_log_damage(error: &LogError) -> bool {
     match &error.fault {
         LogFault::Io(error) => is_media_error(error),
         LogFault::Header { .. }
@@ -51,7 +51,7 @@ pub(super) fn is_log_damage(error: &LogError) -> bool {
 }
 
 /// Whether the disk or the file system has detected damage itself.
-pub(super) fn is_media_error(error: &io::Error) -> bool {
+pub(crate) fn is_media_error(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
 }
 
@@ -125,7 +125,7 @@ fn begins_with_zeros(bytes: &[u8], count: usize) -> bool {
 
 /// If `error` is about a last record of which only the end byte is wrong, corrects that byte and returns true. A crash can cause
 /// this as well as damage can, and the checksum shows that the txn is intact.
-pub(super) fn mend_end_byte(disk: &dyn Disk, error: &RecoveryError, body_bytes_max: usize) -> io::Result<bool> {
+pub(crate) fn mend_end_byte(disk: &dyn Disk, error: &RecoveryError, body_bytes_max: usize) -> io::Result<bool> {
     let RecoveryError::Log(LogError { file, offset, fault: LogFault::Altered }) = error else { return Ok(false) };
     let record = read_record(disk, file, *offset, body_bytes_max)?;
     let Some(SplitRecord { checksum: expected, length, rest }) = split_prefix(&record) else { return Ok(false) };

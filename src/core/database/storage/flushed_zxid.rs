@@ -17,7 +17,7 @@ pub const FLUSHED_FILE: &str = "flushedZxid";
 
 /// What the file tells.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Flushed {
+pub(crate) enum Flushed {
     /// It is missing or empty, or a crash has damaged it.
     Unknown,
     /// The directory was copied from a server that had not been stopped.
@@ -52,7 +52,7 @@ fn parse(found: &str) -> Option<FlushedRecord> {
     Some(FlushedRecord { zxid, epoch, identity })
 }
 
-pub(super) fn read_flushed(disk: &dyn Disk) -> io::Result<Flushed> {
+pub(crate) fn read_flushed(disk: &dyn Disk) -> io::Result<Flushed> {
     let bytes = read_if_exists(disk, Dir::Logs, FLUSHED_FILE)?.unwrap_or_default();
     let Some(record) = parse(&String::from_utf8_lossy(&bytes)) else { return Ok(Flushed::Unknown) };
     if record.identity != disk.identity(Dir::Logs, FLUSHED_FILE)? {

@@ -121,7 +121,7 @@ pub fn write_last_logged(disk: &dyn Disk, zxid: Zxid, data_log_dir: &str) -> io:
 ///
 /// # Errors
 /// Disk errors.
-pub(super) fn write_incomplete(disk: &dyn Disk, last: &LastLogged) -> io::Result<()> {
+pub(crate) fn write_incomplete(disk: &dyn Disk, last: &LastLogged) -> io::Result<()> {
     write(disk, &LastLogged { epoch: INCOMPLETE_DATABASE, ..last.clone() })
 }
 

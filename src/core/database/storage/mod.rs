@@ -1,5 +1,5 @@
 //! The formats of the database on disk, byte for byte those of Apache ZooKeeper: txn logs, snapshots and epoch files.
-//! Also the recovery of a server from them (storage.md).
+//! Also the replay of a snapshot and a log (storage.md). [`files`](crate::files) decides what is done with them.
 //!
 //! Nothing here opens a file. All access goes through [`Disk`], so that a simulated ensemble can crash between any two
 //! steps. `zkd::disk` has the real files, the log thread and the directory lock.
@@ -13,10 +13,9 @@
 )]
 
 pub mod compression;
-mod damage;
+pub(crate) mod damage;
 pub mod disk;
 pub mod durable;
-mod empty_database;
 pub mod epochs;
 pub mod flushed_zxid;
 pub mod last_backup;
@@ -31,13 +30,9 @@ pub mod recovery;
 pub mod remains;
 pub mod repair;
 mod repeats;
-pub mod retention;
-pub mod scrub;
 pub mod snapshot;
 pub mod snapshot_body;
 pub mod snapshot_files;
-pub mod suspect_tree;
-pub mod truncate;
 pub mod txn_log;
 pub mod txns_after;
 

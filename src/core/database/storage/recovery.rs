@@ -1,24 +1,17 @@
 //! Recovery: the newest good snapshot is loaded, and then every txn that the log has after it (storage.md 7).
-//!
-//! The disk changes only after everything was read and found good. Then traces of a crash are removed: an incomplete
-//! last write is cut off, a log file without content is deleted. Damage that a crash does not explain is an error: the
-//! files stay as they are. A member may then [repair itself](super::repair). Otherwise the server does not start, and the
-//! message tells the operator what to do.
 
 use std::{fmt, io};
 
 use super::damage::is_altered_snapshot;
 use super::disk::{Dir, Disk};
 use super::durable::Durable;
-use super::empty_database::{forget_initialized, may_vote_empty};
-use super::flushed_zxid::{Flushed, read_flushed};
-use super::last_logged::{LAST_LOGGED_FILE, LastLogged, read_last_logged, remove_last_logged, write_incomplete};
+use super::last_logged::{LAST_LOGGED_FILE, LastLogged};
 use super::log_files::{LogFile, LogWalk, Tail, TailKind, files_to_replay, list_logs};
 use super::snapshot::{SnapshotError, Trailer, read_snapshot};
 use super::snapshot_body::SnapshotSink;
 use super::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
-use super::txn_log::{BODY_BYTES_MAX_DEFAULT, HEADER_LENGTH, LogError, LogFault};
-use crate::config::Compression;
+use super::txn_log::{BODY_BYTES_MAX_DEFAULT, LogError, LogFault};
+use crate::config::{Compression, Config};
 use crate::wire::ids::Zxid;
 use crate::wire::txn::LogEntry;
 
@@ -57,6 +50,19 @@ pub struct RecoveryOptions {
     pub is_ensemble_member: bool,
 }
 
+impl RecoveryOptions {
+    /// The options in a server's configuration.
+    #[must_use]
+    pub fn of(config: &Config) -> Self {
+        Self {
+            autocreate: config.creates_database(),
+            trust_empty_snapshot: config.trust_empty_snapshot,
+            body_bytes_max: config.record_bytes_max(),
+            is_ensemble_member: config.is_distributed(),
+        }
+    }
+}
+
 impl Default for RecoveryOptions {
     fn default() -> Self {
         Self {
@@ -89,13 +95,12 @@ pub struct Recovered {
 pub enum DatabaseOrigin {
     /// A snapshot.
     Snapshot(SnapshotFile, Trailer),
-    /// A new database. The caller writes `snapshot.0` now and then calls [`remove_initialize_marker`].
+    /// A new database. The start writes `snapshot.0`, and then removes the marker `initialize`.
     New,
     /// The database is empty and may have replaced another, or logged txns are missing. The server must not vote. It can only
     /// join an existing leader.
     Lost,
-    /// An empty tree, because a setting says so and there are only logs. The caller writes a snapshot after the
-    /// election, even after a DIFF.
+    /// An empty tree, because a setting says so and there are only logs. The start writes a snapshot.
     TrustedLogs,
 }
 
@@ -288,160 +293,10 @@ impl fmt::Display for Joined<'_> {
     }
 }
 
-/// Reads the database from disk into `target`.
-///
-/// # Errors
-/// Why the server must not start. The disk is then unchanged.
-pub fn recover(
-    disk: &dyn Disk,
-    options: &RecoveryOptions,
-    target: &mut impl RecoveryTarget,
-) -> Result<Recovered, RecoveryError> {
-    let marker = has_marker(disk)?;
-    let mut notes = Vec::new();
-    if marker {
-        notes.push(RecoveryNote::MarkerFound);
-    }
-    target.reset();
-    let mut damaged = Vec::new();
-    let mut origin = match load_snapshot(disk, LAST, target, &mut notes, &mut damaged)? {
-        Some((file, trailer)) => DatabaseOrigin::Snapshot(file, trailer),
-        None => without_snapshot(disk, options, marker)?,
-    };
-    let all_after = |done: Zxid| ReplayRange { done, until: LAST, damaged: &damaged };
-    let mut log = match &origin {
-        DatabaseOrigin::Snapshot(file, _) => replay(disk, options.body_bytes_max, all_after(file.zxid), target)?,
-        DatabaseOrigin::TrustedLogs => replay(disk, options.body_bytes_max, all_after(Zxid::ZERO), target)?,
-        DatabaseOrigin::New => Replayed::nothing(Zxid::ZERO),
-        DatabaseOrigin::Lost => Replayed::nothing(Zxid(-1)),
-    };
-    // A last txn that is complete but damaged may have been acknowledged, so only an operator may give it up.
-    if let Some(error) = log.altered_tail.take()
-        && !marker
-    {
-        return Err(error.into());
-    }
-    let mut is_lost = has_lost_txns(disk, options, marker, &log, &mut notes)?;
-    // A standalone server logs the sessions of clients that only read.
-    let is_empty = log.last == Zxid::ZERO || (log.last.epoch() == 0 && target.is_untouched());
-    let needs_permission = is_empty && options.is_ensemble_member && !options.autocreate;
-    if !is_lost {
-        let must_not_vote = origin == DatabaseOrigin::Lost || (needs_permission && !may_vote_empty(disk, marker)?);
-        if must_not_vote {
-            notes.push(RecoveryNote::NotVoting);
-            is_lost = true;
-        }
-    }
-    if is_lost {
-        target.reset();
-        origin = DatabaseOrigin::Lost;
-        log.last = Zxid(-1);
-        log.count = 0;
-    } else if !is_empty {
-        forget_initialized(disk)?;
-    }
-    let last_zxid = log.last;
-    let replayed = log.count;
-    match &origin {
-        DatabaseOrigin::Snapshot(file, _) => disk.sync_file(Dir::Snapshots, &file.name)?,
-        DatabaseOrigin::TrustedLogs => notes.push(RecoveryNote::EmptySnapshotTrusted),
-        DatabaseOrigin::Lost | DatabaseOrigin::New => {}
-    }
-    let remaining_logs = log.mend(disk, &mut notes)?;
-    for file in remaining_logs {
-        disk.sync_file(Dir::Logs, &file.name)?;
-    }
-    // If a process is killed between a rename and the flush of the directory, a power failure can still undo the
-    // rename. This concerns logs, snapshots and epoch files.
-    disk.sync_dir(Dir::Snapshots)?;
-    disk.sync_dir(Dir::Logs)?;
-    // The marker of a new database stays until the first snapshot is written.
-    if marker && origin != DatabaseOrigin::New {
-        remove_initialize_marker(disk)?;
-    }
-    Ok(Recovered { last_zxid, durable: Durable::after_flush(last_zxid), origin, replayed, notes })
-}
-
-/// Compares the end of the database with what the server has recorded. Returns whether txns are missing, so that this server
-/// must wait for the database of a leader.
-fn has_lost_txns(
-    disk: &dyn Disk,
-    options: &RecoveryOptions,
-    marker: bool,
-    log: &Replayed,
-    notes: &mut Vec<RecoveryNote>,
-) -> Result<bool, RecoveryError> {
-    let found = log.last;
-    let recorded = read_last_logged(disk)?;
-    if recorded.damaged {
-        notes.push(RecoveryNote::LastLoggedDamaged);
-    }
-    // `logged` and `flushed` are `Some` only if they name a txn that the database lacks.
-    let logged = recorded.last.filter(|last| last.zxid > found);
-    let (flushed, is_copy) = match read_flushed(disk)? {
-        Flushed::UpTo(last) if last.zxid > found => (Some(last), false),
-        other => (None, other == Flushed::Copied),
-    };
-    // Files are missing, unless they were created while the directory was being copied.
-    let lacks_files = (logged.is_some() && !is_copy) || list_logs(disk)?.is_empty();
-    // A crash does not damage a record that was flushed. Apache does not start with it either.
-    let has_damage = flushed.is_some() && log.tail.as_ref().is_some_and(|tail| tail.kind == TailKind::BadRecord);
-    // Of two records from the same epoch, this takes `logged`, which names the directory.
-    let newest_record = flushed.into_iter().chain(logged).max_by_key(|last| last.epoch);
-    let Some(last) = newest_record else { return Ok(false) };
-    // If an Apache server has truncated the log, it has also written a snapshot.
-    if found > Zxid::ZERO && last.is_outdated(disk)? {
-        remove_last_logged(disk)?;
-        return Ok(false);
-    }
-    let missing = MissingTxns { last, found: found.max(Zxid::ZERO) };
-    if marker {
-        remove_last_logged(disk)?;
-        notes.push(RecoveryNote::LossAccepted(missing));
-        return Ok(false);
-    }
-    if options.is_ensemble_member {
-        write_incomplete(disk, &missing.last)?;
-        notes.push(RecoveryNote::TxnsMissing(missing));
-        return Ok(true);
-    }
-    // A standalone server has no leader to wait for.
-    if lacks_files || has_damage {
-        return Err(RecoveryError::Missing(missing));
-    }
-    remove_last_logged(disk)?;
-    notes.push(RecoveryNote::EndMissing(missing));
-    Ok(false)
-}
-
-pub(super) fn has_marker(disk: &dyn Disk) -> io::Result<bool> {
-    for dir in MARKER_DIRS {
-        if disk.names(dir)?.iter().any(|name| name == MARKER) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Removes the `initialize` marker, if there is one.
-///
-/// # Errors
-/// Disk errors.
-pub fn remove_initialize_marker(disk: &dyn Disk) -> io::Result<()> {
-    for dir in MARKER_DIRS {
-        match disk.remove(dir, MARKER) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-            Ok(()) => disk.sync_dir(dir)?,
-        }
-    }
-    Ok(())
-}
-
 /// Loads the newest good snapshot that has no txn after `until`. Returns `None` if there is none, or only the very first
 /// one, `snapshot.0`, and that is unfinished or damaged. Adds complete snapshots that are damaged to `damaged`. An
 /// incomplete snapshot is the trace of a crash: no server has relied on its content.
-pub(super) fn load_snapshot(
+pub(crate) fn load_snapshot(
     disk: &dyn Disk,
     until: Zxid,
     target: &mut impl RecoveryTarget,
@@ -493,75 +348,38 @@ pub(super) fn load_snapshot(
     Err(RecoveryError::NoGoodSnapshot { tried: skipped })
 }
 
-/// The cases of storage.md 7 without a snapshot.
-fn without_snapshot(disk: &dyn Disk, options: &RecoveryOptions, marker: bool) -> Result<DatabaseOrigin, RecoveryError> {
-    match list_logs(disk)?.into_iter().next() {
-        Some(_) if options.trust_empty_snapshot => Ok(DatabaseOrigin::TrustedLogs),
-        Some(log) => Err(RecoveryError::LogWithoutSnapshot { log: log.name }),
-        None if marker || options.autocreate => Ok(DatabaseOrigin::New),
-        None => Ok(DatabaseOrigin::Lost),
-    }
-}
-
 /// The result of the replay of the log.
-pub(super) struct Replayed {
+pub(crate) struct Replayed {
     /// The files that were read.
-    files: Vec<LogFile>,
+    pub(crate) files: Vec<LogFile>,
     /// The files without content after them.
-    blank: Vec<LogFile>,
+    pub(crate) blank: Vec<LogFile>,
     /// How the last file ends.
-    tail: Option<Tail>,
+    pub(crate) tail: Option<Tail>,
     /// See [`LogWalk::altered_tail`].
-    altered_tail: Option<LogError>,
+    pub(crate) altered_tail: Option<LogError>,
     /// The last txn that was replayed, or that of the snapshot if there was none.
-    pub(super) last: Zxid,
+    pub(crate) last: Zxid,
     /// How many txns were replayed.
-    pub(super) count: u64,
-}
-
-impl Replayed {
-    const fn nothing(last: Zxid) -> Self {
-        Self { files: Vec::new(), blank: Vec::new(), tail: None, altered_tail: None, last, count: 0 }
-    }
-
-    /// Removes the traces of a crash. Returns the files that are still there.
-    fn mend(mut self, disk: &dyn Disk, notes: &mut Vec<RecoveryNote>) -> io::Result<Vec<LogFile>> {
-        for log in self.blank {
-            disk.remove(Dir::Logs, &log.name)?;
-            disk.sync_dir(Dir::Logs)?;
-            notes.push(RecoveryNote::BlankLogRemoved(log.name));
-        }
-        let Some(tail) = self.tail else { return Ok(self.files) };
-        mend(disk, &tail)?;
-        let is_file_removed = tail.needs_cut() && tail.offset <= HEADER_LENGTH as u64;
-        if is_file_removed {
-            self.files.pop();
-        }
-        match tail.kind {
-            TailKind::Clean => {}
-            TailKind::Hole => notes.push(RecoveryNote::HoleLeft(tail)),
-            TailKind::Torn | TailKind::BadRecord | TailKind::Reordered => notes.push(RecoveryNote::TailCut(tail)),
-        }
-        Ok(self.files)
-    }
+    pub(crate) count: u64,
 }
 
 /// The txns that are replayed.
 #[derive(Clone, Copy)]
-pub(super) struct ReplayRange<'a> {
+pub(crate) struct ReplayRange<'a> {
     /// The last txn that the database has already.
-    pub(super) done: Zxid,
+    pub(crate) done: Zxid,
     /// No later txn is applied.
-    pub(super) until: Zxid,
+    pub(crate) until: Zxid,
     /// The complete snapshots that were skipped because they are damaged.
-    pub(super) damaged: &'a [Zxid],
+    pub(crate) damaged: &'a [Zxid],
 }
 
 /// Applies the txns in `range`.
 ///
 /// A damaged snapshot can be one that a leader has sent. Then txns are missing in the log at that place, and between
 /// two epochs the zxids do not show the gap. The same holds after a snapshot whose logs an interrupted purge has removed.
-pub(super) fn replay(
+pub(crate) fn replay(
     disk: &dyn Disk,
     body_bytes_max: usize,
     range: ReplayRange<'_>,
@@ -626,33 +444,7 @@ fn apply(walk: &LogWalk<'_>, zxid: Zxid, target: &mut impl RecoveryTarget) -> Re
     })
 }
 
-/// Cuts off an incomplete or damaged last write, which was never acknowledged. Its good records must go too: the server will use
-/// their zxids for other txns. A file without any other record is removed.
-fn mend(disk: &dyn Disk, tail: &Tail) -> io::Result<()> {
-    if !tail.needs_cut() {
-        return Ok(());
-    }
-    if tail.offset > HEADER_LENGTH as u64 {
-        return disk.truncate(Dir::Logs, &tail.file, tail.offset);
-    }
-    disk.remove(Dir::Logs, &tail.file)?;
-    disk.sync_dir(Dir::Logs)
-}
-
-impl Tail {
-    const fn needs_cut(&self) -> bool {
-        matches!(self.kind, TailKind::Torn | TailKind::BadRecord | TailKind::Reordered)
-    }
-}
-
 /// Later than every txn.
-pub(super) const LAST: Zxid = Zxid(i64::MAX);
-const MARKER: &str = "initialize";
-/// zkServer-initialize.sh puts the marker into dataDir, and the Apache server looks for it in dataLogDir.
-const MARKER_DIRS: [Dir; 2] = [Dir::DataRoot, Dir::LogRoot];
+pub(crate) const LAST: Zxid = Zxid(i64::MAX);
 /// The same number as in Apache (storage.md 3.3).
 const SNAPSHOTS_TRIED_MAX: usize = 100;
-
-#[cfg(test)]
-#[path = "recovery_tests.rs"]
-mod tests;

@@ -347,7 +347,7 @@ const MAGIC: [u8; 4] = *b"ZKSN";
 const VERSION: i32 = 2;
 const DBID: i64 = -1;
 const HEADER_LENGTH: usize = 16;
-pub(super) const CHECKSUM_LENGTH: usize = 8 + FILE_END.len();
+pub(crate) const CHECKSUM_LENGTH: usize = 8 + FILE_END.len();
 const LAST_ZXID_LENGTH: usize = 8 + CHECKSUM_LENGTH;
 /// Room for three checksums, a zxid, and a digest as long as its text form can be.
 const TRAILER_LENGTH_MAX: usize = 256;

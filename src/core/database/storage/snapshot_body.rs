@@ -311,6 +311,20 @@ const TERMINATOR: &str = "/";
 /// The longest path or ACL that is buffered, bytes: 32 times the default limit of a whole request. Only data can be longer.
 const PATH_OR_ACL_BYTES_MAX: usize = 32 << 20;
 
+/// Discards all content: the snapshot is read only for its checksums and its trailer.
+#[derive(Debug)]
+pub struct Discard;
+
+impl SnapshotSink for Discard {
+    fn session(&mut self, _: SessionId, _: i32) {}
+
+    fn acl(&mut self, _: i64, _: AclBytes<'_>) {}
+
+    fn znode(&mut self, _: &str, _: Option<&[u8]>, _: i64, _: &StoredStat) -> Result<(), String> {
+        Ok(())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

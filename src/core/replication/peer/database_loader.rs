@@ -25,8 +25,9 @@ struct ExpectedDigest {
 }
 
 /// The database while recovery loads it from a snapshot and the log.
-#[derive(Debug)]
 pub struct DatabaseLoader {
+    /// Called when a snapshot has been read, for those who measure the time.
+    pub(crate) after_snapshot: Option<Box<dyn Fn() + Send>>,
     database: DatabaseBuilder,
     /// The snapshot's digest, until replay reaches its zxid.
     expected: Option<ExpectedDigest>,
@@ -54,6 +55,7 @@ impl DatabaseLoader {
     #[must_use]
     pub fn new(options: TreeOptions, history_txns: usize) -> Self {
         Self {
+            after_snapshot: None,
             database: DatabaseBuilder::new(options),
             expected: None,
             snapshot_differs: false,
@@ -159,6 +161,9 @@ impl RecoveryTarget for DatabaseLoader {
     }
 
     fn snapshot_loaded(&mut self, zxid: Zxid, trailer: &Trailer) {
+        if let Some(after_snapshot) = &self.after_snapshot {
+            after_snapshot();
+        }
         self.database.snapshot_loaded(zxid);
         let digest = trailer.digest.filter(|digest| digest.version == TxnDigest::VERSION);
         let is_fuzzy = match digest.map(|digest| (digest.zxid, digest.tree)) {

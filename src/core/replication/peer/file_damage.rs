@@ -8,8 +8,7 @@ use crate::time::{Instant, Now};
 use crate::wire::ids::{Sid, Zxid};
 
 /// R2: whether the other members can have a leader without `me`, so that `me` need not have the only copy of a txn.
-#[must_use]
-pub fn can_be_repaired(me: Sid, members: &Ensemble, has_oracle: bool) -> bool {
+pub(crate) fn can_be_repaired(me: Sid, members: &Ensemble, has_oracle: bool) -> bool {
     let others_are_a_quorum = members.is_quorum(|sid| sid != me);
     let other_may_serve_alone = has_oracle && members.voters().count() == 2;
     others_are_a_quorum || other_may_serve_alone
@@ -41,6 +40,12 @@ impl QuorumPeer {
     pub fn with_repair_state(mut self, now: Now, state: RepairState) -> Self {
         self.state.set_repair_state(now, state);
         self
+    }
+
+    /// R8: whether the tree has failed its digests at a start.
+    #[must_use]
+    pub const fn is_tree_suspect(&self) -> bool {
+        self.state.is_tree_suspect()
     }
 
     /// R8: an operator has decided to go on with a tree that has failed its digests.

@@ -49,7 +49,8 @@ pub use backups::{HistoryExtent, LogProgress};
 use bytes::Bytes;
 pub use config::{EnsembleConfig, PeerConfig, PeerLimits, ReloadedSettings};
 pub use database_loader::{DatabaseLoader, DigestCounts};
-pub use file_damage::{ExpectedFiles, MemberFiles, can_be_repaired};
+pub(crate) use file_damage::can_be_repaired;
+pub use file_damage::{ExpectedFiles, MemberFiles};
 pub use role_status::{ExpirySets, LearnerStatus, Mode, MoveVerdict, PeerCounters, RoleStatus};
 pub use server::QuorumPeer;
 

@@ -51,6 +51,10 @@ impl Membership {
         Self { guest, ..self }
     }
 
+    pub(crate) const fn has_oracle(&self) -> bool {
+        self.has_oracle
+    }
+
     /// The same, for a server with or without `oraclePath`.
     #[must_use]
     pub fn with_oracle(self, has_oracle: bool) -> Self {

@@ -2,9 +2,9 @@
 
 use zkd_core::database::storage::epochs::{EpochFile, write_epoch};
 use zkd_core::database::storage::recovery::RecoveryOptions;
-use zkd_core::database::storage::repair::recover_or_repair;
 use zkd_core::database::storage::{Dir, Disk};
 use zkd_core::database::tree::TreeOptions;
+use zkd_core::files::load::recover_or_repair;
 use zkd_core::replication::peer::DatabaseLoader;
 use zkd_core::wire::ids::Epoch;
 

@@ -41,7 +41,7 @@ impl World {
 
     pub(crate) fn scrub(&mut self, node: Node) -> Result<(), String> {
         let expected = self.process(node).peer.expected_files().ok_or("it does not serve")?;
-        let scrubbed = Scrubbed::of(&self.disk(node), &expected);
+        let scrubbed = Scrubbed::of(&self.process(node).storage.files, &expected);
         self.print(format!("{node} scrubs: {scrubbed:?}"));
         if let Some(output) = scrubbed.mend(&mut self.process(node).peer) {
             self.carry_out(node, output);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use zkd_core::operations::member_change::host_of;
 use zkd_core::replication::peer::{Input, LearnerPort, Mode, Output, RoleStatus};
 use zkd_core::replication::zab::{Ensemble, Membership, Notification};
-use zkd_core::time::Millis;
+use zkd_core::time::{Millis, Now};
 use zkd_core::wire::ids::{LinkId, Sid, Zxid};
 
 use super::connections::Message;
@@ -20,6 +20,10 @@ use super::world::{Event, Node, World};
 
 impl Environment for World {
     type Node = Node;
+
+    fn now(&self, _: Node) -> Now {
+        self.clock()
+    }
 
     fn storage(&mut self, node: Node) -> &mut Storage {
         &mut self.process(node).storage
@@ -45,8 +49,13 @@ impl Environment for World {
             self.process(node).held_work.push(work);
         } else {
             let boot = self.servers[&node].boot;
-            self.after(1, Event::Work(node, boot, work));
+            let wait_ms = if let Work::Record(Millis(wait_ms)) = work { wait_ms } else { 1 };
+            self.after(wait_ms, Event::Work(node, boot, work));
         }
+    }
+
+    fn has_died(&self, node: Node) -> bool {
+        self.servers[&node].process.is_none()
     }
 
     fn before_output(&mut self, node: Node, output: &Output) {
@@ -81,6 +90,10 @@ impl Environment for World {
         self.judge.after_change(node, change);
         let (name, what) = describe(change);
         self.survives_after(node, name, &what)
+    }
+
+    fn truncation_refused(&mut self, node: Node) {
+        self.judge.truncation_refused(node);
     }
 
     fn before_durable(&mut self, node: Node, zxid: Zxid) {
@@ -158,7 +171,7 @@ fn name_of(work: &Work) -> Option<&'static str> {
         Work::Flush | Work::File => Some("flush"),
         Work::SnapshotStep(_) => Some("snapshot"),
         Work::ReadLog { .. } => Some("read"),
-        Work::RetryLog | Work::RetrySnapshot | Work::DatabaseStep(_) => None,
+        _ => None,
     }
 }
 

@@ -3,21 +3,23 @@
 
 use std::sync::Arc;
 
+use zkd_core::config::Compression;
 use zkd_core::database::auth::AuthConfig;
 use zkd_core::database::pipeline::Database;
 use zkd_core::database::storage::epochs::{EpochFile, write_epoch};
 use zkd_core::database::storage::recovery::RecoveryTarget;
-use zkd_core::database::storage::snapshot::SnapshotDigest;
+use zkd_core::database::storage::snapshot::{SnapshotDigest, Trailer};
+use zkd_core::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
 use zkd_core::database::tree::{TreeOptions, TtlEncoding};
-use zkd_core::replication::peer::{DatabaseLoader, SnapshotStart};
+use zkd_core::replication::peer::DatabaseLoader;
 use zkd_core::replication::zab::{EnsembleRecord, EpochStart, LoggedTxn};
-use zkd_core::wire::ids::{SessionId, SnapshotId, Zxid};
+use zkd_core::wire::ids::{SessionId, Zxid};
 use zkd_core::wire::proto::{OPEN_ACL, OpCode};
 use zkd_core::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnDigest, TxnHeader};
 
 use super::support::disk::SimDisk;
 use super::support::log_writer::{LogFiles, LogWriter, Started};
-use super::support::storage::{encode_database, write_snapshot_file};
+use super::support::storage::encode_database;
 
 pub(crate) const TREE: TreeOptions = TreeOptions { hash_seed: 7, ttl_encoding: TtlEncoding::None, digest: true };
 
@@ -94,8 +96,9 @@ pub(crate) fn write(disk: &SimDisk, snapshot: Zxid, before: &[Zxid], logged: &[Z
     let mut database = database(before);
     let digest = database.snapshot_digest().map(|digest| SnapshotDigest { zxid: snapshot, ..digest });
     let body = encode_database(&mut database);
-    let start = SnapshotStart { snapshot: SnapshotId(0), zxid: snapshot, digest, head: Vec::new(), blocks_txns: false };
-    write_snapshot_file(disk, &start, &body).expect("a disk that works");
+    let file = SnapshotFile::new(snapshot, Compression::Plain);
+    let trailer = Trailer { digest, last_zxid: Some(snapshot) };
+    write_snapshot(disk, &file, &mut |out| out.write_body(&body).map(|()| trailer)).expect("a disk that works");
     let mut log = LogWriter::new(LogFiles::Exact);
     log.append(logged.iter().map(|zxid| txn(*zxid)).collect());
     while let Started::Flushing = log.start(disk).expect("a disk that works") {

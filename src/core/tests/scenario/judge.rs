@@ -158,6 +158,10 @@ impl Judge {
         }
     }
 
+    pub(crate) fn truncation_refused(&mut self, node: Node) {
+        self.durability.uncut(index(node));
+    }
+
     pub(crate) fn after_change(&mut self, node: Node, change: DiskChange) {
         match change {
             DiskChange::Truncate(zxid) => self.durability.cut(&self.txns, index(node), self.logged(node, zxid)),

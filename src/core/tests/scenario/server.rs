@@ -6,12 +6,9 @@ use std::sync::Arc;
 
 use zkd_core::config::{Config, QuorumConfig, ServerSpec};
 use zkd_core::database::auth::AuthConfig;
-use zkd_core::database::storage::recovery::RecoveryOptions;
-use zkd_core::database::storage::repair::{RepairCause, RepairHistory};
 use zkd_core::metrics::Metrics;
 use zkd_core::replication::peer::{
-    EnsembleConfig, Input, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, RepairState, RoleStatus, StateMachine,
-    can_be_repaired,
+    EnsembleConfig, Input, PeerConfig, PeerLimits, QuorumPeer, RoleStatus, StateMachine,
 };
 use zkd_core::replication::zab::{ElectionConfig, Ensemble, Membership};
 use zkd_core::time::{Instant, Millis};
@@ -24,7 +21,7 @@ use super::support::environment::Work;
 use super::support::executor::OutputExecutor;
 use super::support::log_writer::LogFiles;
 use super::support::quorum_port::QuorumPort;
-use super::support::storage::{OpenOptions, Storage};
+use super::support::storage::{Storage, files_config};
 use super::world::{Event, Node, World};
 
 /// The settings of a scenario.
@@ -102,8 +99,6 @@ pub(crate) const TICK_MS: u64 = 500;
 pub(crate) struct Server {
     pub(crate) disk: Rc<SimDisk>,
     pub(crate) process: Option<Process>,
-    /// The last txn that the previous process knew to be committed.
-    pub(crate) committed: Zxid,
     pub(crate) boot: u32,
     /// The members in its configuration files, after the first change.
     pub(crate) members: Option<Membership>,
@@ -182,6 +177,7 @@ impl World {
                 reconfig: settings.reconfig_enabled,
                 standalone: settings.standalone_enabled,
                 snapshot_txns: Some(settings.snapshot_txns),
+                self_repair: settings.self_repair,
                 quorum: settings.quorum.clone(),
                 ..Config::default()
             }),
@@ -216,36 +212,14 @@ impl World {
     pub(crate) fn start(&mut self, node: Node) -> Result<(), String> {
         let disk = self.disk(node);
         let auth = Arc::new(AuthConfig { skip_acl: self.settings.reconfig_enabled, ..AuthConfig::default() });
-        let options = OpenOptions {
-            recovery: RecoveryOptions {
-                autocreate: self.settings.autocreate,
-                is_ensemble_member: !self.settings.standalone,
-                ..RecoveryOptions::default()
-            },
-            is_member: !self.settings.standalone,
-            tree: TREE,
-            history_txns: self.settings.quorum.commit_log_count,
-            log_files: LogFiles::Exact,
-        };
-        let (is_enabled, now) = (self.settings.self_repair, self.clock());
-        let history = RepairHistory::load(&*disk).map_err(|error| error.to_string())?;
-        let has_oracle = false;
-        let may_repair = is_enabled
-            && history.allows(RepairCause::Files, now.wall)
-            && can_be_repaired(Sid(node), self.members(node).committed(), has_oracle);
-        let (storage, recovered_state, damage) =
-            Storage::open_or_repair(&disk, &options, Arc::clone(&auth), may_repair)?;
-        let (committed, is_tree_suspect) = (self.servers[&node].committed, storage.is_tree_suspect);
-        let repair = RepairState { is_enabled, history, damage, committed, is_tree_suspect };
-        let recovered_state = RecoveredState {
-            // Scenarios begin with logs, and would all show the snapshot that follows a replay. `src/core/tests/core/standalone_server.rs` tests
-            // this snapshot.
-            replayed_txns: 0,
-            committed: self.servers[&node].committed,
-            ..recovered_state
-        };
+        let (config, now) = (self.rules(node, &auth), self.clock());
+        let mut files = files_config(&config);
+        (files.tree, files.recovery.autocreate) = (TREE, self.settings.autocreate);
+        let (storage, mut recovered_state, repair) = Storage::start(&disk, files, LogFiles::Exact, now)?;
+        // Scenarios begin with logs, and would all show the snapshot that follows a replay. `src/core/tests/core/standalone_server.rs` tests
+        // this snapshot.
+        recovered_state.replayed_txns = 0;
         self.judge.started(node, recovered_state.durable.zxid());
-        let config = self.rules(node, &auth);
         let metrics = Arc::clone(&config.metrics);
         let peer = QuorumPeer::new(config, recovered_state, now).with_repair_state(now, repair);
         let server = self.servers.get_mut(&node).expect("a server of this scenario");
@@ -294,13 +268,14 @@ impl World {
                 return;
             }
         }
+        let known = self.process(node).peer.known_committed();
+        self.note_committed(node, known);
         self.judge_progress(node);
         self.serve_clients(node);
         let now = self.clock();
         let process = self.process(node);
         if process.stopping && process.peer.is_idle(now) {
-            let disk = self.disk(node);
-            self.process(node).storage.log.close(&disk).expect("a disk that works");
+            self.finish_files(node);
             self.end(node);
             self.print(format!("{node} has stopped"));
             return;
@@ -316,7 +291,6 @@ impl World {
     pub(crate) fn end(&mut self, node: Node) {
         let server = self.servers.get_mut(&node).expect("a server of this scenario");
         let Some(process) = server.process.take() else { return };
-        server.committed = process.peer.known_committed();
         server.boot += 1;
         server.crash = None;
         server.disk.process_ended();

@@ -65,7 +65,9 @@
 //! ```
 
 use zkd_core::config::ServerSpec;
-use zkd_core::database::storage::{Dir, Disk, suspect_tree};
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::files::committed_zxid::write_committed;
+use zkd_core::files::suspect_tree;
 use zkd_core::replication::peer::{Input, OracleAnswer};
 use zkd_core::replication::zab::{Ensemble, EnsembleRecord, EpochStart, Membership};
 use zkd_core::time::{Instant, Millis};
@@ -197,7 +199,7 @@ impl World {
                 record.save(&*disk).map_err(|error| error.to_string())?;
             }
             ["committed", upto, "on", id] => {
-                self.servers.get_mut(&node(id)?).ok_or("there is no such server")?.committed = zxid(upto);
+                write_committed(&*self.disk(node(id)?), zxid(upto)).map_err(|error| error.to_string())?;
                 self.judge.commits(node(id)?, zxid(upto), &[]);
             }
             ["lose", "logs", "of", id] => remove_logs(&self.disk(node(id)?)),
@@ -206,11 +208,7 @@ impl World {
                 let lost = disk.remove(Dir::Logs, file).and_then(|()| disk.sync_dir(Dir::Logs));
                 lost.map_err(|error| error.to_string())?;
             }
-            ["lose", "text", "files", "of", id] => {
-                let server = self.servers.get_mut(&node(id)?).ok_or("there is no such server")?;
-                server.committed = Zxid::ZERO;
-                remove_text_files(&server.disk);
-            }
+            ["lose", "text", "files", "of", id] => remove_text_files(&self.disk(node(id)?)),
             ["dynamic", "lines", "of", id, version, ref servers @ ..] => {
                 let members = Membership::settled(entries(zxid(version).0, servers)?);
                 self.servers.entry(node(id)?).or_default().members = Some(members);
@@ -224,11 +222,11 @@ impl World {
                 self.servers.entry(node(id)?).or_default().members = Some(members);
             }
             ["suspect", "tree", "of", id] => {
-                suspect_tree::record(&*self.disk(node(id)?), true).map_err(|error| error.to_string())?;
+                suspect_tree::follow(&*self.disk(node(id)?), true).map_err(|error| error.to_string())?;
             }
             ["accept", "tree", "of", id] => {
                 self.process(node(id)?).peer.accept_tree();
-                suspect_tree::record(&*self.disk(node(id)?), false).map_err(|error| error.to_string())?;
+                suspect_tree::follow(&*self.disk(node(id)?), false).map_err(|error| error.to_string())?;
             }
             ["initialize", id] => {
                 let disk = self.disk(node(id)?);

@@ -1,17 +1,21 @@
 //! Bit rot: single bits flip in the files of members, which run or are down, or the end of a log reads as zeros. Nothing limits how
 //! many members are damaged at once, so the ensemble may have to wait for an operator. No acknowledged write may be lost even then.
 
+use std::io::BufRead;
+
+use zkd_core::database::storage::disk::read_if_exists;
 use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
 use zkd_core::database::storage::flushed_zxid::{FLUSHED_FILE, write_flushed};
 use zkd_core::database::storage::last_logged::LAST_LOGGED_FILE;
 use zkd_core::database::storage::log_files::list_logs;
-use zkd_core::database::storage::recovery::{RecoveryOptions, recover};
+use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::database::storage::snapshot_files::list_snapshots;
 use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::files::load::recover;
 use zkd_core::replication::peer::DatabaseLoader;
 use zkd_core::replication::zab::EnsembleRecord;
 
-use super::plan::pick;
+use super::plan::{pick, sid};
 use super::schedule::{Event, ms};
 use super::server::Death;
 use super::support::disk::SimDisk;
@@ -62,7 +66,7 @@ impl World {
             let death = if self.random.bool() { Death::Kill } else { Death::PowerCut };
             self.die(node, death);
             if self.random.bool() {
-                disk.set_fuse(Some(self.random.u32(0..50)));
+                disk.risk_trouble(50, &mut self.random);
             }
         }
         self.scrub_later(node);
@@ -78,6 +82,24 @@ impl World {
         disk.zero_from(Dir::Logs, name, at);
         self.servers[node].rot = Rot::Fresh;
         self.scrub_later(node);
+    }
+
+    /// A member with damaged files may refuse to start: if it has repaired itself too often, and then the operator lifts that limit, or
+    /// if the others have no quorum without it.
+    pub(crate) fn start_refused(&mut self, node: usize, error: &str) {
+        let server = &mut self.servers[node];
+        let repairs = read_if_exists(&*server.disk, Dir::Snapshots, "repairHistory").ok().flatten().unwrap_or_default();
+        let is_at_limit = repairs.lines().count() >= 5;
+        let is_needed = !server.members.committed().is_quorum(|other| other != sid(node));
+        assert!(
+            server.rot != Rot::Never && (is_at_limit || is_needed),
+            "[recovery] S{} does not start: {error}",
+            node + 1
+        );
+        if is_at_limit {
+            let _tried_again = server.disk.remove(Dir::Snapshots, "repairHistory");
+        }
+        server.is_lost = true;
     }
 
     fn pick_file(&mut self, disk: &SimDisk) -> Option<(Dir, String)> {
@@ -111,11 +133,11 @@ impl World {
         let expected = idle.and_then(|process| process.program.zkd()?.expected_files());
         let Some(expected) = expected.filter(|_| !self.servers[node].paused) else { return self.scrub_later(node) };
         let disk = self.disk(node);
-        let scrubbed = Scrubbed::of(&disk, &expected);
+        let scrubbed = Scrubbed::of(&self.process(node).storage.files, &expected);
         self.trace(|world| format!("{} scrubs: {scrubbed:?}", world.name(node)));
         if scrubbed == Scrubbed::Intact {
             let options = RecoveryOptions { is_ensemble_member: true, ..RecoveryOptions::default() };
-            let mut loader = DatabaseLoader::new(self.process(node).storage.tree, 0);
+            let mut loader = DatabaseLoader::new(self.process(node).storage.files.config.tree, 0);
             if let Err(error) = recover(&disk.copy(), &options, &mut loader) {
                 panic!("[scrub] {} finds its files intact, and could not start: {error}", self.name(node));
             }

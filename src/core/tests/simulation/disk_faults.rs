@@ -5,12 +5,10 @@ use std::rc::Rc;
 
 use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
 use zkd_core::database::storage::last_logged::write_last_logged;
-use zkd_core::wire::ids::Zxid;
 
 use super::bit_rot::Rot;
 use super::plan::{node as node_of, sid};
 use super::server::Death;
-use super::support::disk::SimDisk;
 use super::support::storage::{remove_logs, remove_text_files};
 use super::world::World;
 
@@ -65,7 +63,7 @@ impl World {
         }
         if loss == Loss::OldDisk && self.servers[node].old_disk.is_none() {
             let server = &mut self.servers[node];
-            server.old_disk = Some((server.disk.copy(), server.committed));
+            server.old_disk = Some(server.disk.copy());
             return;
         }
         if !self.is_tolerated(node, loss) {
@@ -88,19 +86,15 @@ impl World {
                 server.is_lost = true;
             }
             Loss::Disk { autocreate } => {
-                (server.disk, server.committed) = (Rc::default(), Zxid::ZERO);
+                server.disk = Rc::default();
                 (server.autocreate, server.is_lost) = (autocreate, !autocreate);
             }
-            Loss::OldDisk => {
-                let (disk, committed): (SimDisk, _) = server.old_disk.take().expect("a copy");
-                (server.disk, server.committed) = (Rc::new(disk), committed);
-            }
+            Loss::OldDisk => server.disk = Rc::new(server.old_disk.take().expect("a copy")),
             Loss::TextFiles => {
                 remove_text_files(&server.disk);
                 self.locks.has_lost_record = true;
                 // Without the record, nothing may show which members came before a proposal. Then the files count as edited.
                 self.invariants.members.are_files_outdated |= server.members.proposed().is_some();
-                server.committed = Zxid::ZERO;
                 return;
             }
         }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use zkd_core::database::storage::Dir;
 use zkd_core::replication::peer::{Input, LearnerPort, Mode, Output};
 use zkd_core::replication::zab::{Membership, Notification};
-use zkd_core::time::Millis;
+use zkd_core::time::{Millis, Now};
 use zkd_core::wire::ids::{LinkId, Sid, Zxid};
 
 use super::plan::node as node_of;
@@ -24,8 +24,10 @@ impl Environment for World {
     type Node = usize;
 
     const STEP_BYTES: usize = 1500;
-    /// More often than a real server.
-    const RECORD_LOGGED_EVERY: u32 = 8;
+
+    fn now(&self, node: usize) -> Now {
+        self.clock(node)
+    }
 
     fn storage(&mut self, node: usize) -> &mut Storage {
         &mut self.process(node).storage
@@ -49,7 +51,9 @@ impl Environment for World {
         let flush = self.plan.flush;
         let mut takes = match work {
             Work::Flush | Work::File => flush / 2 + self.random.u64(0..=flush) + 20,
-            Work::RetryLog | Work::RetrySnapshot => FULL_RETRY,
+            Work::RetryLog | Work::RetryFile | Work::RetrySnapshot(..) => FULL_RETRY,
+            Work::LastLogged => flush * 2,
+            Work::Record(Millis(wait_ms)) => ms(wait_ms),
             Work::SnapshotStep(_) => self.random.u64(50..=flush.max(100)),
             Work::DatabaseStep(_) => self.random.u64(20..ms(3)),
             Work::ReadLog { .. } => self.random.u64(100..ms(20)),
@@ -63,7 +67,7 @@ impl Environment for World {
             takes += match work {
                 Work::Flush | Work::File => tick * self.random.u64(1..15) + hangs,
                 Work::SnapshotStep(_) => tick * self.random.u64(1..5),
-                Work::RetryLog | Work::RetrySnapshot | Work::DatabaseStep(_) | Work::ReadLog { .. } => 0,
+                _ => 0,
             };
             self.stalls_until = self.stalls_until.max(self.now + takes);
         }
@@ -163,6 +167,10 @@ impl Environment for World {
             DiskChange::DiscardAbove(zxid) => self.invariants.forgotten(node, zxid),
         }
         true
+    }
+
+    fn truncation_refused(&mut self, node: usize) {
+        self.invariants.durability.uncut(node);
     }
 
     fn before_durable(&mut self, node: usize, zxid: Zxid) {

@@ -82,7 +82,8 @@ impl World {
             }
             Fault::Fuse => {
                 let node = self.pick_server();
-                self.servers[node].disk.set_fuse(Some(self.random.u32(0..30)));
+                self.servers[node].disk.risk_trouble(30, &mut self.random);
+                self.end_fault_later(FaultEnd::Full(node));
             }
             Fault::CrashAmidOutputs => {
                 let node = self.pick_server();

@@ -2,11 +2,8 @@
 //! history may get into the other. The operator corrects the mistake after a while.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
 use zkd_core::database::storage::epochs::{EpochFile, read_epoch, write_epoch};
-use zkd_core::database::storage::recovery::RecoveryOptions;
-use zkd_core::database::tree::TreeOptions;
 use zkd_core::replication::peer::Output;
 use zkd_core::replication::zab::LoggedTxn;
 use zkd_core::wire::ids::{Epoch, SessionId, Zxid};
@@ -16,8 +13,7 @@ use zkd_core::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
 use super::schedule::FaultEnd;
 use super::server::Death;
 use super::support::disk::SimDisk;
-use super::support::log_writer::LogFiles;
-use super::support::storage::{OpenOptions, Storage, remove_text_files};
+use super::support::storage::{remove_text_files, try_start};
 use super::world::World;
 
 fn foreign_txn(zxid: Zxid) -> LoggedTxn {
@@ -30,10 +26,8 @@ fn foreign_txn(zxid: Zxid) -> LoggedTxn {
 }
 
 fn foreign_disk(zxids: Vec<Zxid>, epoch: Epoch) -> Rc<SimDisk> {
-    let (recovery, tree) = (RecoveryOptions::default(), TreeOptions::default());
-    let options = OpenOptions { recovery, is_member: true, tree, history_txns: 0, log_files: LogFiles::Exact };
-    let disk = Rc::default();
-    let (mut storage, _) = Storage::open(&disk, &options, Arc::default()).expect("a new disk");
+    let mut storage = try_start(&SimDisk::default()).expect("a new disk");
+    let disk = Rc::clone(&storage.files.disk);
     storage.log.append(zxids.into_iter().map(foreign_txn).collect());
     storage.log.close(&disk).expect("a new disk");
     for file in [EpochFile::Accepted, EpochFile::Current] {
@@ -74,7 +68,6 @@ impl World {
             if is_migration {
                 remove_text_files(&self.servers[other].disk);
                 self.locks.has_lost_record = true;
-                self.servers[other].committed = Zxid::ZERO;
             }
         }
         let last = self.invariants.durability.flushed_on(node);
@@ -83,7 +76,7 @@ impl World {
         zxids.truncate(zxids.len().saturating_sub(self.random.usize(0..7)).max(1));
         let server = &mut self.servers[node];
         let foreign = foreign_disk(zxids, accepted_epoch(&server.disk));
-        (server.own_disk, server.committed) = (Some(std::mem::replace(&mut server.disk, foreign)), Zxid::ZERO);
+        server.own_disk = Some(std::mem::replace(&mut server.disk, foreign));
         self.recovering = Some(node);
         self.end_fault_later(FaultEnd::Foreign);
         self.trace(|world| format!("{} has a foreign directory", world.name(node)));
@@ -110,6 +103,6 @@ impl World {
         let own = server.own_disk.take().expect("a foreign server");
         own.set_full(false);
         write_epoch(&*own, EpochFile::Accepted, accepted_epoch(&server.disk)).expect("a disk that works");
-        (server.disk, server.committed) = (own, Zxid::ZERO);
+        server.disk = own;
     }
 }

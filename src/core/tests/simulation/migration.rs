@@ -11,8 +11,8 @@ use super::server::Death;
 use super::support::disk::SimDisk;
 use super::world::World;
 
-/// Parts of the names of the files that Apache uses too.
-const COMMON_FILES: [&str; 4] = ["snapshot.", "log.", "currentEpoch", "acceptedEpoch"];
+/// Parts of the names of the files that Apache uses too, or that no server reads.
+const STAYING: [&str; 5] = ["snapshot.", "log.", "currentEpoch", "acceptedEpoch", "damaged."];
 
 type ZkdFiles = Vec<(Dir, String, Vec<u8>)>;
 
@@ -45,6 +45,7 @@ impl Installation {
             return;
         }
         disk.set_fuse(None);
+        disk.set_full(false);
         let taken = take_zkd_files(disk);
         for (dir, name, bytes) in
             std::mem::replace(&mut self.zkd_files, self.wants_apache.then_some(taken)).unwrap_or_default()
@@ -62,7 +63,7 @@ pub(crate) fn take_zkd_files(disk: &SimDisk) -> ZkdFiles {
     let mut files = Vec::new();
     for dir in [Dir::Snapshots, Dir::Logs] {
         let names = disk.names(dir).expect("a disk that works");
-        for name in names.into_iter().filter(|name| !COMMON_FILES.iter().any(|common| name.contains(common))) {
+        for name in names.into_iter().filter(|name| !STAYING.iter().any(|part| name.contains(part))) {
             let bytes = read_if_exists(disk, dir, &name).expect("a disk that works").unwrap_or_default();
             disk.remove(dir, &name).and_then(|()| disk.sync_dir(dir)).expect("a disk that works");
             files.push((dir, name, bytes));

@@ -3,13 +3,13 @@
 use zkd_core::config::{Config, ServerRole};
 use zkd_core::database::storage::Disk;
 use zkd_core::database::storage::log_files::list_logs;
-use zkd_core::database::storage::retention::SNAPSHOTS_MIN;
 use zkd_core::database::storage::snapshot_files::list_snapshots;
+use zkd_core::files::purge::{DataFiles, old_files};
+use zkd_core::files::retention::SNAPSHOTS_MIN;
 use zkd_core::operations::drain::{DrainStep, DrainSteps};
 use zkd_core::operations::health::{Liveness, MemberState};
 use zkd_core::operations::member_change::{MemberChange, entries};
 use zkd_core::operations::member_steps::{ChangeStep, ChangeSteps};
-use zkd_core::operations::purge::{DataFiles, old_files};
 use zkd_core::replication::peer::Mode;
 use zkd_core::replication::zab::Ensemble;
 

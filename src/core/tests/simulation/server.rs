@@ -6,15 +6,10 @@ use std::sync::Arc;
 
 use zkd_core::config::Secret;
 use zkd_core::database::auth::AuthConfig;
-use zkd_core::database::storage::recovery::RecoveryOptions;
-use zkd_core::database::storage::repair::RepairHistory;
-use zkd_core::database::tree::{TreeOptions, TtlEncoding};
+use zkd_core::files::purge::PurgeSteps;
 use zkd_core::metrics::Metrics;
 use zkd_core::operations::drain::DrainSteps;
-use zkd_core::operations::purge::PurgeSteps;
-use zkd_core::replication::peer::{
-    EnsembleConfig, Input, OracleAnswer, PeerConfig, QuorumPeer, RecoveredState, RepairState,
-};
+use zkd_core::replication::peer::{EnsembleConfig, Input, OracleAnswer, PeerConfig, QuorumPeer};
 use zkd_core::replication::zab::{MemberCard, Membership};
 use zkd_core::time::Instant;
 use zkd_core::wire::ids::{Sid, Zxid};
@@ -30,10 +25,11 @@ use super::schedule::{Event, Us, ms};
 use super::settings::ServerSettings;
 use super::support::client_port::ClientPort;
 use super::support::disk::SimDisk;
+use super::support::environment::Environment;
 use super::support::executor::OutputExecutor;
 use super::support::log_writer::LogFiles;
 use super::support::quorum_port::QuorumPort;
-use super::support::storage::{OpenOptions, Storage};
+use super::support::storage::{Storage, files_config};
 use super::world::{Phase, World};
 
 /// The machine of a server.
@@ -50,8 +46,8 @@ pub(crate) struct Server {
     /// `db.autocreate`.
     pub(crate) autocreate: bool,
     pub(crate) disk: Rc<SimDisk>,
-    /// An earlier copy of the disk, and of `committed`.
-    pub(crate) old_disk: Option<(SimDisk, Zxid)>,
+    /// An earlier copy of the disk.
+    pub(crate) old_disk: Option<SimDisk>,
     /// Its own disk, while it runs on that of another ensemble.
     pub(crate) own_disk: Option<Rc<SimDisk>>,
     /// It has lost its data, or never had any, or cannot vouch for them, and knows that.
@@ -59,8 +55,6 @@ pub(crate) struct Server {
     pub(crate) rot: Rot,
     /// It has found damage, and has not joined an epoch since.
     pub(crate) is_repairing: bool,
-    /// A lower bound of the txns that the last process knew to be committed.
-    pub(crate) committed: Zxid,
     pub(crate) process: Option<Box<Process>>,
     /// Counts the processes on this machine.
     pub(crate) boots: u32,
@@ -135,7 +129,6 @@ impl Server {
             is_lost: waits_for_data,
             rot: Rot::Never,
             is_repairing: false,
-            committed: Zxid::ZERO,
             process: None,
             boots: 0,
             powered: true,
@@ -175,46 +168,31 @@ impl World {
         }
         let seed = self.random.u64(..);
         let auth = Arc::new(AuthConfig { skip_acl: self.plan.reconfigures, ..AuthConfig::default() });
-        let tree = TreeOptions { hash_seed: seed, ttl_encoding: TtlEncoding::None, digest: true };
+        let now = self.clock(node);
         let server = &mut self.servers[node];
         (server.powered, server.paused, server.starting) = (true, false, false);
         server.boots += 1;
         let (boot, disk) = (server.boots, Rc::clone(&server.disk));
         server.installation.prepare_start(&disk);
-        let options = OpenOptions {
-            recovery: RecoveryOptions {
-                autocreate: server.autocreate,
-                is_ensemble_member: !server.is_standalone,
-                ..RecoveryOptions::default()
-            },
-            is_member: !server.is_standalone,
-            tree,
-            history_txns: self.plan.history_txns,
-            log_files: if self.plan.padded { LogFiles::Padded } else { LogFiles::Exact },
-        };
+        let config = rules(&self.plan, server, &auth, seed);
+        let mut files = files_config(&config);
+        files.recovery.autocreate = server.autocreate;
+        let log_files = if self.plan.padded { LogFiles::Padded } else { LogFiles::Exact };
         if std::mem::take(&mut server.installation.has_lost_power) && !server.installation.is_apache() {
             server.rot = Rot::Scrubbed;
         }
         let has_rot = server.rot != Rot::Never;
-        let (storage, recovered_state, damage) = match Storage::open_or_repair(&disk, &options, Arc::clone(&auth), true)
-        {
-            Ok(opened) => opened,
-            Err(_) if disk.is_dead() => {
-                self.trace(|world| format!("{} dies while it starts", world.name(node)));
-                self.die(node, Death::PowerCut);
-                return;
+        let errors = disk.errors();
+        let (storage, recovered_state, repair) = match Storage::start(&disk, files, log_files, now) {
+            Ok(started) => started,
+            Err(error) => {
+                if disk.errors() == errors {
+                    self.start_refused(node, &error);
+                }
+                return self.disk_failed(node, &error);
             }
-            // A new or lost database has to be recorded before the server starts.
-            Err(error) if disk.is_full() && error.contains("no space") => return self.die(node, Death::Kill),
-            Err(error) => panic!("[recovery] {} does not start: {error}", self.name(node)),
         };
-        // Errors of the last step, which writes `lastLoggedZxid`, are ignored: the machine may have died in it.
-        let unflushed = disk.unflushed_names();
-        assert!(
-            unflushed.is_empty() || disk.is_dead(),
-            "[durability] {} starts, and a power cut could undo {unflushed:?}",
-            self.name(node)
-        );
+        let damage = &repair.damage;
         let (last, epochs) = (recovered_state.durable.zxid(), recovered_state.epochs);
         let name = if self.is_apache(node) { "Apache" } else { "zkd" };
         self.trace(|world| format!("{} starts {name}, last txn {last}, epochs {epochs:?}", world.name(node)));
@@ -231,18 +209,11 @@ impl World {
             self.invariants.started(node, last, epochs);
         }
         storage.database.write().set_metrics(&self.servers[node].metrics);
-        let recovered_state = RecoveredState { committed: self.servers[node].committed, ..recovered_state };
-        let now = self.clock(node);
-        let history = RepairHistory::load(&*disk).expect("a disk that can be read");
-        let is_tree_suspect = storage.is_tree_suspect;
         assert!(
-            !is_tree_suspect || self.wrong_tree.is_planted,
+            !repair.is_tree_suspect || self.wrong_tree.is_planted,
             "[repair] {} takes its sound tree for a suspect one",
             self.name(node)
         );
-        let committed = recovered_state.committed;
-        let repair = RepairState { is_enabled: true, history, damage, committed, is_tree_suspect };
-        let config = rules(&self.plan, &self.servers[node], &auth, seed);
         let peer_metrics = Arc::clone(&config.metrics);
         let membership = config.ensemble.as_ref().map(|ensemble| ensemble.membership.clone());
         let program = if self.is_apache(node) {
@@ -348,6 +319,9 @@ impl World {
                 return;
             }
         }
+        if let Some(known) = self.process(node).program.zkd().map(QuorumPeer::known_committed) {
+            self.note_committed(node, known);
+        }
         self.follow_wrong_tree(node);
         if !self.runs(node, boot) {
             return;
@@ -363,7 +337,9 @@ impl World {
         let now = self.clock(node);
         let process = self.process(node);
         if process.stopping && process.program.zkd().is_none_or(|peer| peer.is_idle(now)) {
-            self.stopped(node);
+            if self.finish_files(node) {
+                self.die(node, Death::Kill);
+            }
             return;
         }
         let process = self.process(node);
@@ -413,13 +389,7 @@ impl World {
             }
         }
         let server = &mut self.servers[node];
-        if let Some(process) = server.process.take()
-            && (death == Death::Kill || self.random.bool())
-            && process.storage.file_queue.is_empty()
-            && let Some(peer) = process.program.zkd()
-        {
-            server.committed = peer.known_committed();
-        }
+        server.process = None;
         (server.outputs_until_crash, server.fails_flush, server.paused) = (None, false, false);
         match death {
             Death::Kill => server.disk.process_ended(),
@@ -448,16 +418,6 @@ impl World {
         let calm = self.phase > Phase::Faults;
         let wait = if calm { ms(50) } else { self.random.u64(ms(1)..self.plan.fault_lasts.max(ms(2)) * 2) };
         self.schedule.at(self.now + wait, Event::Start { node });
-    }
-
-    /// A process that was told to stop has finished its work.
-    fn stopped(&mut self, node: usize) {
-        let disk = self.disk(node);
-        let closed = self.process(node).storage.log.close(&disk);
-        if let Ok(Some(zxid)) = closed {
-            self.invariants.durable(node, zxid);
-        }
-        self.die(node, Death::Kill);
     }
 
     /// A paused server continues.

@@ -3,11 +3,10 @@
 //!
 //! The fault changes the data of `/zookeeper`, which is in the digest and which no client reads.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use zkd_core::database::pipeline::Database;
+use zkd_core::database::storage::Dir;
 use zkd_core::database::storage::repair::RepairStep;
-use zkd_core::database::storage::suspect_tree;
+use zkd_core::files::suspect_tree;
 use zkd_core::replication::peer::Output;
 use zkd_core::wire::ids::SessionId;
 use zkd_core::wire::proto::OpCode;
@@ -15,7 +14,7 @@ use zkd_core::wire::txn::{LogEntry, SetDataTxn, Txn, TxnHeader};
 
 use super::bit_rot::Rot;
 use super::schedule::{Us, ms};
-use super::server::Death;
+use super::support::executor::OutputExecutor;
 use super::world::World;
 
 const PATH: &str = "/zookeeper";
@@ -77,11 +76,13 @@ impl World {
             }
         }
         let disk = self.disk(node);
-        let is_suspect = self.process(node).metrics.repair.is_tree_suspect.load(Relaxed);
-        let _may_be_full = suspect_tree::record(&*disk, is_suspect);
-        if disk.is_dead() {
-            self.die(node, Death::PowerCut);
+        if let Some(peer) = self.process(node).program.zkd_mut()
+            && suspect_tree::follow(&*disk, peer.is_tree_suspect()).unwrap_or(false)
+        {
+            peer.accept_tree();
+            self.plan_step(node);
         }
+        self.survives(node);
     }
 
     /// A server that has started with intact files repairs itself only because of its digest.
@@ -132,9 +133,7 @@ impl World {
                 continue;
             }
             self.trace(|world| format!("the operator accepts the tree of {}", world.name(node)));
-            if let Some(peer) = self.process(node).program.zkd_mut() {
-                peer.accept_tree();
-            }
+            self.disk(node).create(Dir::Snapshots, suspect_tree::ACCEPT_FILE).expect("a disk that works");
             self.plan_step(node);
         }
     }

@@ -80,6 +80,11 @@ impl<End: Copy + Default + Ord + Debug + Display> Durability<End> {
         self.cutting[node] = Some(zxid);
     }
 
+    /// The truncation has not begun after all.
+    pub(crate) fn uncut(&mut self, node: usize) {
+        self.cutting[node] = None;
+    }
+
     /// The truncation is complete.
     pub(crate) fn cut(&mut self, lineage: &impl Histories<End>, node: usize, zxid: End) {
         assert!(

@@ -1,9 +1,10 @@
 //! What a test program provides for its simulated servers: time, a network, and faults.
 
 use zkd_core::database::storage::epochs::EpochFile;
+use zkd_core::database::storage::repair::RepairStep;
 use zkd_core::replication::peer::{Input, LearnerPort, Output};
 use zkd_core::replication::zab::{Membership, Notification};
-use zkd_core::time::Millis;
+use zkd_core::time::{Millis, Now};
 use zkd_core::wire::ids::{Epoch, LinkId, Sid, SnapshotId, Zxid};
 
 use super::quorum_port::QuorumPort;
@@ -18,8 +19,14 @@ pub(crate) enum Work {
     File,
     /// Try again to write the log: the disk was full.
     RetryLog,
-    /// The same for the snapshot that waits for space.
-    RetrySnapshot,
+    /// The same for the first output in the queue for files.
+    RetryFile,
+    /// The same for a snapshot.
+    RetrySnapshot(SnapshotId, Zxid),
+    /// Write `lastLoggedZxid`.
+    LastLogged,
+    /// Let the recorder of `flushedZxid` and `committedZxid` take a step, after this time.
+    Record(Millis),
     /// Write the next part of the snapshot file with this walk number.
     SnapshotStep(SnapshotId),
     /// Send the next part of the database to a learner.
@@ -45,6 +52,18 @@ pub(crate) enum DiskChange {
     SetAside,
 }
 
+impl DiskChange {
+    pub(super) const fn of(output: &Output) -> Option<Self> {
+        match *output {
+            Output::WriteEpoch(file, epoch) => Some(Self::Epoch(file, epoch)),
+            Output::Truncate(zxid) | Output::TruncateLog(zxid) => Some(Self::Truncate(zxid)),
+            Output::DiscardAbove(zxid) => Some(Self::DiscardAbove(zxid)),
+            Output::Repair(RepairStep::SetAside) => Some(Self::SetAside),
+            _ => None,
+        }
+    }
+}
+
 /// The number of a connection in the simulated network.
 pub(crate) type ConnId = usize;
 
@@ -60,10 +79,10 @@ pub(crate) trait Environment: Sized {
 
     /// How much of a database is written or sent in one step, bytes.
     const STEP_BYTES: usize = usize::MAX;
-    /// A server records its last logged zxid at every n-th zxid.
-    const RECORD_LOGGED_EVERY: u32 = 1;
 
     fn storage(&mut self, node: Self::Node) -> &mut Storage;
+
+    fn now(&self, node: Self::Node) -> Now;
 
     /// Gives an input to a server, now or soon.
     fn give(&mut self, node: Self::Node, input: Input);
@@ -96,6 +115,9 @@ pub(crate) trait Environment: Sized {
     fn after_change(&mut self, _node: Self::Node, _change: DiskChange) -> bool {
         true
     }
+
+    /// The files do not allow the truncation that was announced.
+    fn truncation_refused(&mut self, _node: Self::Node) {}
 
     /// The log is durable up to this zxid; the server does not know it yet.
     fn before_durable(&mut self, _node: Self::Node, _zxid: Zxid) {}

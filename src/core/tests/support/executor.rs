@@ -1,29 +1,20 @@
-//! Carries out the outputs of a simulated server, as `node::output_executor` does for a real one.
+//! Hands the outputs of a simulated server to its files and its network, and stands in for the threads of a real one.
 
-use std::fmt::Display;
-
-use zkd_core::database::storage::epochs::write_epoch;
-use zkd_core::database::storage::flushed_zxid::write_flushed;
-use zkd_core::database::storage::last_logged::write_last_logged;
-use zkd_core::database::storage::log_range::read_txns_between;
-use zkd_core::database::storage::recovery::RecoveryOptions;
+use zkd_core::database::storage::disk::read_if_exists;
 use zkd_core::database::storage::repair::RepairStep;
-use zkd_core::database::storage::scrub::{find_damage, has_epochs};
-use zkd_core::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
-use zkd_core::database::storage::{Disk, Durable};
+use zkd_core::database::storage::snapshot_files::list_snapshots;
+use zkd_core::database::storage::{Dir, Durable};
 use zkd_core::database::tree::WalkProgress;
-use zkd_core::replication::peer::{ExpectedFiles, FileWork, Input, MemberFiles, Output, QuorumPeer, SnapshotStart};
-use zkd_core::replication::zab::EnsembleRecord;
-use zkd_core::wire::ids::{LinkId, SnapshotId, Zxid};
+use zkd_core::files::scrub::{find_damage, has_member_files};
+use zkd_core::files::{Done, FileError, ProgressRecorder, changes_log};
+use zkd_core::replication::peer::{ExpectedFiles, FileWork, Input, Output, QuorumPeer};
+use zkd_core::time::Millis;
+use zkd_core::wire::ids::{SnapshotId, Zxid};
 
-use super::disk::SimDisk;
 use super::environment::{DiskChange, Environment, Work};
 use super::log_writer::Started;
 use super::quorum_port::{Message, QuorumPortExecutor};
-use super::storage::{SnapshotJob, Storage, write_snapshot_file};
-
-/// Txns from the log are sent to a learner up to this many bytes.
-const LOG_SYNC_BYTES_MAX: u64 = 20_000;
+use super::storage::{SimFiles, SnapshotJob, try_start};
 
 /// What a scrub has found; see `node::scrubber`.
 #[derive(PartialEq, Eq, Debug)]
@@ -36,15 +27,13 @@ pub(crate) enum Scrubbed {
 }
 
 impl Scrubbed {
-    pub(crate) fn of(disk: &SimDisk, expected: &ExpectedFiles) -> Self {
-        let body_bytes_max = RecoveryOptions::default().body_bytes_max;
-        if let Some(damage) = find_damage(disk, expected.durable, body_bytes_max).expect("a disk that can be read") {
+    pub(crate) fn of(files: &SimFiles, expected: &ExpectedFiles) -> Self {
+        let (disk, bytes_max) = (&*files.disk, files.config.recovery.body_bytes_max);
+        if let Some(damage) = find_damage(disk, expected.durable, bytes_max).expect("a disk that can be read") {
             return Self::Database(damage);
         }
-        let is_intact = expected.member.as_ref().is_none_or(|MemberFiles { epochs, record }| {
-            has_epochs(disk, *epochs).expect("a disk that can be read")
-                && EnsembleRecord::load(disk).expect("a disk that can be read").as_ref() == Ok(record)
-        });
+        let is_intact =
+            expected.member.iter().all(|member| has_member_files(disk, member).expect("a disk that can be read"));
         if is_intact { Self::Intact } else { Self::EpochFiles }
     }
 
@@ -68,13 +57,13 @@ pub(crate) trait OutputExecutor: Environment {
     /// Carries out one output.
     fn carry_out(&mut self, node: Self::Node, output: Output) {
         self.before_output(node, &output);
-        match output.file_work().filter(|_| self.has_slow_files()) {
+        match output.file_work() {
             Some(_) if !self.storage(node).file_queue.is_empty() => self.storage(node).file_queue.push_back(output),
-            Some(FileWork::Blocks) => {
+            Some(FileWork::Blocks) if self.has_slow_files() => {
                 self.storage(node).file_queue.push_back(output);
                 self.plan(node, Work::File);
             }
-            Some(FileWork::Starts) | None => self.execute(node, output),
+            Some(_) | None => self.execute(node, output),
         }
     }
 
@@ -82,7 +71,7 @@ pub(crate) trait OutputExecutor: Environment {
     fn continue_files(&mut self, node: Self::Node) {
         while let Some(output) = self.storage(node).file_queue.pop_front() {
             self.execute(node, output);
-            if self.has_died(node) {
+            if self.has_died(node) || self.storage(node).awaits_space {
                 return;
             }
             if self.storage(node).file_queue.front().and_then(Output::file_work) == Some(FileWork::Blocks) {
@@ -106,22 +95,13 @@ pub(crate) trait OutputExecutor: Environment {
                 self.storage(node).snapshots.push(SnapshotJob { start, body: Vec::new() });
                 self.plan(node, Work::SnapshotStep(snapshot));
             }
-            Output::DiscardAbove(zxid) => self.forget(node, zxid),
-            Output::Repair(step) => self.repair(node, &step),
-            Output::WriteEpoch(file, epoch) => {
-                let change = DiskChange::Epoch(file, epoch);
-                if self.change_disk(node, change, |storage| write_epoch(&*storage.disk, file, epoch)).is_some() {
-                    self.give(node, Input::EpochWritten(file, epoch));
-                }
-            }
-            Output::WriteEnsembleRecord(record) => {
-                if let Err(error) = record.save(&*self.storage(node).disk) {
-                    self.disk_failed(node, &error.to_string());
-                }
-            }
-            Output::Truncate(zxid) => self.truncate(node, zxid, true),
-            Output::TruncateLog(zxid) => self.truncate(node, zxid, false),
-            Output::Reload(last) => self.reload(node, last),
+            Output::DiscardAbove(_)
+            | Output::Repair(_)
+            | Output::WriteEpoch(..)
+            | Output::WriteEnsembleRecord(_)
+            | Output::Truncate(_)
+            | Output::TruncateLog(_)
+            | Output::Reload(_) => self.change_files(node, output),
             Output::ReadLog { link, after, before } => self.plan(node, Work::ReadLog { link, after, before }),
             Output::Fail(reason) => self.fail(node, &reason),
             Output::MembershipChanged(members) => self.write_members(node, *members),
@@ -149,38 +129,118 @@ pub(crate) trait OutputExecutor: Environment {
     fn finish(&mut self, node: Self::Node, work: Work) {
         match work {
             Work::Flush => self.flush_log(node),
-            Work::File => self.continue_files(node),
+            Work::File | Work::RetryFile => self.continue_files(node),
             Work::RetryLog => self.retry_log(node),
-            Work::RetrySnapshot => self.retry_snapshot(node),
+            Work::RetrySnapshot(snapshot, zxid) => {
+                assert_eq!(
+                    self.storage(node).database.read().last_zxid(),
+                    zxid,
+                    "the database has changed while its snapshot waited"
+                );
+                self.give(node, Input::DiskFull { is_full: false });
+                self.write_snapshot(node, snapshot, zxid, |files| files.write_unchanging(zxid));
+            }
             Work::SnapshotStep(snapshot) => self.continue_snapshot(node, snapshot),
             Work::DatabaseStep(link) => self.continue_database(node, link),
-            Work::ReadLog { link, after, before } => self.read_log(node, link, after, before),
+            Work::ReadLog { link, after, before } => {
+                let txns = self.storage(node).files.read_log(after, before).unwrap_or(None);
+                self.give(node, Input::LogRead(link, txns));
+            }
+            Work::LastLogged => {
+                self.storage(node).files.write_last_logged();
+                self.survives(node);
+            }
+            Work::Record(_) => self.record_progress(node),
         }
     }
 
-    /// Changes the disk. Returns `None` if the server has died.
-    fn change_disk<T, Error: Display>(
-        &mut self,
-        node: Self::Node,
-        change: DiskChange,
-        work: impl FnOnce(&mut Storage) -> Result<T, Error>,
-    ) -> Option<T> {
-        if !self.before_change(node, change) {
-            return None;
+    /// Ends the process if its machine has died in work whose errors are ignored. Returns whether it still runs.
+    fn survives(&mut self, node: Self::Node) -> bool {
+        let is_dead = self.storage(node).files.disk.is_dead();
+        if is_dead {
+            self.disk_failed(node, "the machine has died");
         }
-        match work(self.storage(node)) {
-            Ok(done) => self.after_change(node, change).then_some(done),
-            Err(error) => {
-                self.disk_failed(node, &error.to_string());
-                None
+        !is_dead
+    }
+
+    fn change_files(&mut self, node: Self::Node, output: Output) {
+        let change = DiskChange::of(&output);
+        if changes_log(&output) && !self.close_log(node)
+            || change.is_some_and(|change| !self.before_change(node, change))
+        {
+            return;
+        }
+        if matches!(output, Output::Repair(RepairStep::Finish)) {
+            self.before_repair_ends(node);
+        }
+        let wall = self.now(node).wall;
+        let storage = self.storage(node);
+        let result = checked(&storage.files, &output, || storage.files.carry_out(&output, wall));
+        let awaits_space = result.as_ref().is_err_and(|error| error.awaits_space);
+        if std::mem::replace(&mut storage.awaits_space, awaits_space) || awaits_space {
+            self.give(node, Input::DiskFull { is_full: awaits_space });
+        }
+        let done = match result {
+            Ok(done) => done,
+            Err(_) if awaits_space => {
+                self.storage(node).file_queue.push_front(output);
+                return self.plan(node, Work::RetryFile);
             }
+            Err(error) => return self.disk_failed(node, &error.to_string()),
+        };
+        if matches!(done.input, Some(Input::Truncated(None) | Input::LogTruncated(None))) {
+            self.truncation_refused(node);
+        } else if change.is_some_and(|change| !self.after_change(node, change)) || !self.survives(node) {
+            return;
         }
+        if done.is_last_logged_due {
+            self.plan(node, Work::LastLogged);
+        }
+        if let Some(input) = done.input {
+            self.give(node, input);
+        }
+    }
+
+    /// The event loop does this after each round.
+    fn note_committed(&mut self, node: Self::Node, known: Zxid) {
+        let storage = self.storage(node);
+        if storage.file_queue.is_empty() && storage.files.note_committed(known) {
+            self.wake_recorder(node);
+        }
+    }
+
+    fn wake_recorder(&mut self, node: Self::Node) {
+        if self.storage(node).recorder_has_news.replace(true).is_none() {
+            self.plan(node, Work::Record(Millis::ZERO));
+        }
+    }
+
+    fn record_progress(&mut self, node: Self::Node) {
+        let now = self.now(node).instant;
+        let storage = self.storage(node);
+        if storage.recorder_has_news.take() == Some(true) {
+            storage.recorder_has_news = Some(storage.recorder.step(&storage.files, now).is_some());
+            self.plan(node, Work::Record(ProgressRecorder::PAUSE));
+            self.survives(node);
+        }
+    }
+
+    /// The last work of a server that stops. Returns whether its process has lived through it.
+    fn finish_files(&mut self, node: Self::Node) -> bool {
+        if !self.storage(node).file_queue.is_empty() {
+            return true;
+        }
+        let lives = self.close_log(node);
+        if lives {
+            self.storage(node).files.finish();
+        }
+        lives
     }
 
     /// Writes the txns that wait for the log, unless a flush is under way.
     fn start_writing(&mut self, node: Self::Node) {
         let storage = self.storage(node);
-        match storage.log.start(&storage.disk) {
+        match storage.log.start(&storage.files.disk) {
             Ok(Started::Nothing) => {}
             Ok(Started::Flushing) => self.plan(node, Work::Flush),
             Ok(Started::Full) => {
@@ -198,7 +258,7 @@ pub(crate) trait OutputExecutor: Environment {
         if !storage.log_full {
             return;
         }
-        if storage.disk.is_full() {
+        if storage.files.disk.is_full() {
             self.plan(node, Work::RetryLog);
             return;
         }
@@ -208,22 +268,29 @@ pub(crate) trait OutputExecutor: Environment {
     }
 
     fn flush_log(&mut self, node: Self::Node) {
-        let flushed = self.change_disk(node, DiskChange::Flush, |storage| storage.log.flushed(&storage.disk));
-        if let Some(durable) = flushed {
-            self.tell_durable(node, durable);
-            self.start_writing(node);
+        if !self.before_change(node, DiskChange::Flush) {
+            return;
+        }
+        let storage = self.storage(node);
+        match storage.log.flushed(&storage.files.disk) {
+            Ok(durable) if self.after_change(node, DiskChange::Flush) => {
+                self.tell_durable(node, durable);
+                self.start_writing(node);
+            }
+            Ok(_) => {}
+            Err(error) => self.disk_failed(node, &error.to_string()),
         }
     }
 
     fn tell_durable(&mut self, node: Self::Node, durable: Option<Zxid>) {
         let Some(zxid) = durable else { return };
-        if zxid.counter().is_multiple_of(Self::RECORD_LOGGED_EVERY.div_ceil(3)) {
-            let _lower_bound = write_flushed(&*self.storage(node).disk, zxid);
+        let storage = self.storage(node);
+        let new_file = storage.log.new_file.take();
+        storage.files.note_logged(zxid, new_file);
+        if new_file.is_some() {
+            self.plan(node, Work::LastLogged);
         }
-        if zxid.counter().is_multiple_of(Self::RECORD_LOGGED_EVERY) {
-            // A server continues without this record if the disk is full.
-            let _full = write_last_logged(&*self.storage(node).disk, zxid, "");
-        }
+        self.wake_recorder(node);
         self.before_durable(node, zxid);
         self.give(node, Input::Durable(Durable::after_flush(zxid)));
     }
@@ -231,145 +298,73 @@ pub(crate) trait OutputExecutor: Environment {
     /// Writes and flushes all txns, as before any other change of log files. Returns whether the server still runs.
     fn close_log(&mut self, node: Self::Node) -> bool {
         let storage = self.storage(node);
-        match storage.log.close(&storage.disk) {
-            Ok(durable) => {
-                self.tell_durable(node, durable);
-                true
-            }
-            Err(error) => {
-                self.disk_failed(node, &error.to_string());
-                false
-            }
+        let closed = storage.log.close(&storage.files.disk);
+        match &closed {
+            Ok(durable) => self.tell_durable(node, *durable),
+            Err(error) => self.disk_failed(node, &error.to_string()),
         }
+        closed.is_ok()
     }
 
-    fn repair(&mut self, node: Self::Node, step: &RepairStep) {
-        if *step == RepairStep::Finish {
-            self.before_repair_ends(node);
-        }
-        let work =
-            |Storage { disk, .. }: &mut Storage| step.carry_out(&**disk, &mut |dir, name| disk.remove(dir, name));
-        if *step == RepairStep::SetAside {
-            if self.close_log(node) {
-                self.change_disk(node, DiskChange::SetAside, work);
-            }
-        } else if let Err(error) = work(self.storage(node)) {
-            self.disk_failed(node, &error.to_string());
-        }
-    }
-
-    fn forget(&mut self, node: Self::Node, zxid: Zxid) {
-        if self.close_log(node) {
-            self.change_disk(node, DiskChange::DiscardAbove(zxid), |Storage { disk, .. }| {
-                let plan = plan_cleanup_after_snapshot(&**disk, zxid, RecoveryOptions::default().body_bytes_max)?;
-                carry_out(&**disk, &plan)
-            });
-        }
-    }
-
-    fn truncate(&mut self, node: Self::Node, zxid: Zxid, reloads: bool) {
-        if !self.close_log(node) {
-            return;
-        }
-        let options = RecoveryOptions::default();
-        let plan = match plan_truncation(&*self.storage(node).disk, zxid, options.body_bytes_max) {
-            Ok(Some(plan)) => plan,
-            Ok(None) => {
-                self.give(node, if reloads { Input::Truncated(None) } else { Input::LogTruncated(None) });
-                return;
-            }
-            Err(error) => {
-                self.disk_failed(node, &error.to_string());
-                return;
-            }
-        };
-        let restored = self.change_disk(node, DiskChange::Truncate(zxid), |storage| {
-            carry_out(&*storage.disk, &plan).map_err(|error| error.to_string())?;
-            storage.load_again()
-        });
-        if let Some(restored) = restored {
-            let input = if reloads {
-                Input::Truncated(Some(Box::new(restored)))
-            } else {
-                assert_eq!(restored.durable.zxid(), zxid, "the log ends elsewhere than the server assumes");
-                Input::LogTruncated(Some(restored.durable))
-            };
-            self.give(node, input);
-        }
-    }
-
-    fn reload(&mut self, node: Self::Node, last: Zxid) {
-        if !self.close_log(node) {
-            return;
-        }
-        match self.storage(node).load_again() {
-            Ok(loaded) if loaded.durable.zxid() >= last => self.give(node, Input::Truncated(Some(Box::new(loaded)))),
-            Ok(_) => self.disk_failed(node, "flushed txns are missing"),
-            Err(error) => self.disk_failed(node, &error),
-        }
-    }
-
-    fn read_log(&mut self, node: Self::Node, link: LinkId, after: Zxid, before: Zxid) {
-        let body_bytes_max = RecoveryOptions::default().body_bytes_max;
-        let disk = &self.storage(node).disk;
-        let txns = read_txns_between(&**disk, after, before, LOG_SYNC_BYTES_MAX, body_bytes_max).unwrap_or(None);
-        self.give(node, Input::LogRead(link, txns));
-    }
-
+    /// Txns are applied between the steps of the walk, so the file is written after the last one.
     fn continue_snapshot(&mut self, node: Self::Node, snapshot: SnapshotId) {
         let storage = self.storage(node);
         let Some(at) = storage.snapshots.iter().position(|job| job.start.snapshot == snapshot) else { return };
-        let job = &mut storage.snapshots[at];
-        let walked = storage.database.read().continue_snapshot(snapshot, Self::STEP_BYTES, &mut job.body);
-        match walked {
-            WalkProgress::More => self.plan(node, Work::SnapshotStep(snapshot)),
-            WalkProgress::Lost => {
-                storage.snapshots.remove(at);
-                self.give(node, Input::SnapshotWritten { snapshot, durable: None });
-            }
-            WalkProgress::Done if job.start.blocks_txns && storage.disk.is_full() => {
-                storage.unwritten_snapshot = Some(storage.snapshots.remove(at));
-                self.retry_snapshot(node);
-            }
-            WalkProgress::Done => {
-                let SnapshotJob { start, body } = storage.snapshots.remove(at);
-                self.write_snapshot(node, &start, &body);
-            }
+        let walked =
+            storage.database.read().continue_snapshot(snapshot, Self::STEP_BYTES, &mut storage.snapshots[at].body);
+        if walked == WalkProgress::More {
+            return self.plan(node, Work::SnapshotStep(snapshot));
         }
+        let SnapshotJob { start, mut body } = storage.snapshots.remove(at);
+        let mut walk = |step: &mut Vec<u8>| {
+            step.append(&mut body);
+            walked
+        };
+        self.write_snapshot(node, snapshot, start.zxid, |files| files.write_snapshot(&start, &mut walk));
     }
 
-    fn retry_snapshot(&mut self, node: Self::Node) {
-        let storage = self.storage(node);
-        if storage.disk.is_full() {
-            self.give(node, Input::DiskFull { is_full: true });
-            return self.plan(node, Work::RetrySnapshot);
-        }
-        let SnapshotJob { start, body } = storage.unwritten_snapshot.take().expect("a snapshot that waits");
-        // A real server walks its tree again.
-        assert_eq!(
-            storage.database.read().last_zxid(),
-            start.zxid,
-            "the database has changed while its snapshot waited"
-        );
-        self.give(node, Input::DiskFull { is_full: false });
-        self.write_snapshot(node, &start, &body);
-    }
-
-    fn write_snapshot(&mut self, node: Self::Node, start: &SnapshotStart, body: &[u8]) {
-        let change = DiskChange::Snapshot(start.zxid);
+    fn write_snapshot(
+        &mut self,
+        node: Self::Node,
+        snapshot: SnapshotId,
+        zxid: Zxid,
+        write: impl FnOnce(&SimFiles) -> Result<u64, FileError>,
+    ) {
+        let change = DiskChange::Snapshot(zxid);
         if !self.before_change(node, change) {
             return;
         }
-        let disk = &self.storage(node).disk;
-        let written = write_snapshot_file(disk, start, body).is_ok();
-        if disk.is_dead() {
-            self.disk_failed(node, "amid a snapshot");
+        let written = write(&self.storage(node).files);
+        if written.is_ok() && !self.after_change(node, change) || !self.survives(node) {
             return;
         }
-        // Without space there is no file, and the server continues.
-        if !written || self.after_change(node, change) {
-            let durable = written.then(|| Durable::after_flush(start.zxid));
-            self.give(node, Input::SnapshotWritten { snapshot: start.snapshot, durable });
+        if written.as_ref().is_err_and(|error| error.awaits_space) {
+            self.give(node, Input::DiskFull { is_full: true });
+            return self.plan(node, Work::RetrySnapshot(snapshot, zxid));
         }
+        self.give(node, Input::SnapshotWritten { snapshot, durable: written.ok().map(|_| Durable::after_flush(zxid)) });
     }
+}
+
+/// Runs `carry_out`, and checks what no later step would show.
+fn checked(
+    files: &SimFiles,
+    output: &Output,
+    carry_out: impl FnOnce() -> Result<Done, FileError>,
+) -> Result<Done, FileError> {
+    let disk = &*files.disk;
+    let mut newest_snapshot = None;
+    if matches!(output, Output::Repair(RepairStep::SetAside)) {
+        let newest = list_snapshots(disk)?.into_iter().next();
+        newest_snapshot = newest.map_or(Ok(None), |file| read_if_exists(disk, Dir::Snapshots, &file.name))?;
+    }
+    let result = carry_out();
+    let is_kept =
+        newest_snapshot.is_none_or(|old| disk.is_full() || old.len() > 15_000 || disk.data_files().contains(&old));
+    assert!(is_kept, "[repair] the newest snapshot is gone, although there is room for it");
+    if let Ok(Done { input: Some(Input::LogTruncated(Some(end))), .. }) = &result {
+        let found = try_start(disk).map(|storage| storage.database.read().last_zxid());
+        assert_eq!(found, Ok(end.zxid()), "[durability] the log ends elsewhere than the server assumes");
+    }
+    result
 }

@@ -47,6 +47,8 @@ pub(crate) struct LogWriter {
     /// The batch that waits for space on the disk.
     waiting: Option<Vec<LoggedTxn>>,
     files: LogFiles,
+    /// The first txn of a log that has begun since this was last taken.
+    pub(super) new_file: Option<Zxid>,
 }
 
 /// The result of [`LogWriter::start`].
@@ -61,7 +63,7 @@ pub(crate) enum Started {
 
 impl LogWriter {
     pub(crate) fn new(files: LogFiles) -> Self {
-        Self { queue: VecDeque::new(), open: None, unflushed: None, waiting: None, files }
+        Self { queue: VecDeque::new(), open: None, unflushed: None, waiting: None, files, new_file: None }
     }
 
     pub(crate) fn append(&mut self, txns: Vec<LoggedTxn>) {
@@ -155,6 +157,7 @@ impl LogWriter {
             disk.rename(Dir::Logs, &name, &open.name)?;
             disk.sync_dir(Dir::Logs)?;
             open.published = true;
+            self.new_file = LogFile::parse(&open.name).map(|file| file.zxid);
         }
         Ok(Some(last))
     }

@@ -203,7 +203,7 @@ pub(crate) trait QuorumPortExecutor: Environment {
 
     /// Connects to a leader, or to an observer master, instead of any other.
     fn dial_leader(&mut self, node: Self::Node, link: LinkId, to: Sid, port: LearnerPort, timeout: Millis) {
-        let stream = FromLeaderDecoder::new(self.storage(node).tree);
+        let stream = FromLeaderDecoder::new(self.storage(node).files.config.tree);
         let leader = LeaderLink { link, conn: None, stream, buffer: BytesMut::new() };
         if let Some(conn) = self.quorum_port(node).leader.replace(leader).and_then(|old| old.conn) {
             self.hang_up(conn, LEARNER_END);

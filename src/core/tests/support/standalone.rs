@@ -10,8 +10,6 @@ use zkd_core::database::pipeline::{
     ClientConnection, DatabaseLimits, FrameArrival, LongRead, PrepareConfig, ServerStatistics, SessionRequest,
     SharedDatabase, WriteRequest, receive,
 };
-use zkd_core::database::storage::recovery::RecoveryOptions;
-use zkd_core::database::tree::TreeOptions;
 use zkd_core::metrics::Metrics;
 use zkd_core::replication::peer::{
     Input, Output, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, ReloadedSettings, StateMachine,
@@ -24,7 +22,7 @@ use zkd_core::wire::proto::{ErrorCode, OPEN_ACL, OpCode, ReplyHeader, RequestHea
 use super::environment::{Environment, Work};
 use super::executor::OutputExecutor;
 use super::log_writer::LogFiles;
-use super::storage::{OpenOptions, Storage};
+use super::storage::{Storage, files_config};
 
 /// The rules for preparing txns on a standalone server.
 pub(crate) fn prepare_config(auth: Arc<AuthConfig>) -> PrepareConfig {
@@ -49,8 +47,9 @@ pub(crate) struct Server {
 impl Environment for Server {
     type Node = ();
 
-    /// Never: `scripts/instructions` counts what the server does, not the simulated disk.
-    const RECORD_LOGGED_EVERY: u32 = u32::MAX;
+    fn now(&self, (): ()) -> Now {
+        self.now
+    }
 
     fn storage(&mut self, (): ()) -> &mut Storage {
         &mut self.storage
@@ -97,15 +96,6 @@ impl Server {
     /// A server that replayed this many txns when it started.
     pub(crate) fn after_replay(replayed_txns: u64, change: impl FnOnce(&mut PeerConfig)) -> Self {
         let auth = Arc::new(AuthConfig::default());
-        let options = OpenOptions {
-            recovery: RecoveryOptions::default(),
-            is_member: false,
-            tree: TreeOptions::default(),
-            history_txns: 0,
-            log_files: LogFiles::None,
-        };
-        let (storage, recovered_state) =
-            Storage::open(&Rc::default(), &options, Arc::clone(&auth)).expect("an empty disk");
         let mut rules = PeerConfig {
             generated_secret: None,
             sid: Sid(1),
@@ -117,8 +107,10 @@ impl Server {
             seed: 1,
             ensemble: None,
         };
-        change(&mut rules);
         let now = Now { instant: Instant::from_millis(0), wall: WallTime::from_unix_millis(1_000_000) };
+        let (storage, recovered_state, _) =
+            Storage::start(&Rc::default(), files_config(&rules), LogFiles::None, now).expect("an empty disk");
+        change(&mut rules);
         let metrics = Arc::clone(&rules.metrics);
         let peer = QuorumPeer::new(rules, RecoveredState { replayed_txns, ..recovered_state }, now);
         let database = Arc::clone(&storage.database);

@@ -10,13 +10,13 @@ mod space_warnings;
 use std::{io, thread};
 
 use zkd_core::database::storage::Disk;
-use zkd_core::database::storage::retention::Purge;
 use zkd_core::events::Event;
+use zkd_core::files::retention::Purge;
 use zkd_io::disk::FreeingPace;
 
 use self::space_keeper::SpaceKeeper;
 use super::config::settings::ServerSettings;
-use super::event_loop::EventLoopHandle;
+use super::event_loop_handle::EventLoopHandle;
 use super::files::snapshot_writer::SnapshotTask;
 
 /// Starts the thread that watches the free space and, if the configuration asks for it, removes old files.

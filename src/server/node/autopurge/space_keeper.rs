@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use zkd_core::config::Compression;
 use zkd_core::database::pipeline::SharedDatabase;
 use zkd_core::database::storage::log_files::{files_from, list_logs};
-use zkd_core::database::storage::retention::SNAPSHOTS_MIN;
 use zkd_core::database::tree::RECORD_BYTES;
-use zkd_core::operations::purge::{LastAttempt, PurgeSteps, is_committed, old_files};
+use zkd_core::files::purge::{LastAttempt, PurgeSteps, is_committed, old_files};
+use zkd_core::files::retention::SNAPSHOTS_MIN;
 use zkd_core::pulse::Pulse;
 use zkd_core::replication::peer::LogProgress;
 use zkd_core::time::{self, Millis};
@@ -21,7 +21,7 @@ use super::remove_files;
 use super::space_plan::SpaceFacts;
 use super::space_warnings::SpaceWarnings;
 use crate::node::config::settings::ServerSettings;
-use crate::node::event_loop::EventLoopHandle;
+use crate::node::event_loop_handle::EventLoopHandle;
 use crate::node::files::snapshot_writer::{SnapshotTask, SpacePressure};
 
 /// What a snapshot has for each session: its id and its timeout.
@@ -70,12 +70,12 @@ pub(super) struct SpaceKeeper {
 impl SpaceKeeper {
     pub(super) fn new(settings: &ServerSettings, snapshots: &SnapshotTask, event_loop: &EventLoopHandle) -> Self {
         Self {
-            disk: Arc::clone(&snapshots.disk),
-            database: Arc::clone(&snapshots.database),
+            disk: Arc::clone(&snapshots.files.disk),
+            database: Arc::clone(&snapshots.files.database),
             pulse: Arc::clone(&snapshots.pulse),
             space: Arc::clone(&snapshots.space),
             event_loop: event_loop.clone(),
-            is_compressed: snapshots.compression != Compression::Plain,
+            is_compressed: snapshots.files.config.settings.snapshot_compression != Compression::Plain,
             purge_interval: settings.config.purge_interval,
             keep: settings.config.purge_keep.max(SNAPSHOTS_MIN),
             began: Instant::now(),

@@ -22,9 +22,9 @@ use super::stored_backups::StoredBackups;
 use crate::admin::{BackupCommandError, BackupService, ServerView, StoredSnapshot, StoredTxns, TakenSnapshot};
 use crate::node::clock::millis;
 use crate::node::config::settings::ServerSettings;
-use crate::node::event_loop::EventLoopHandle;
+use crate::node::event_loop_handle::EventLoopHandle;
+use crate::node::files::server_data::ServerData;
 use crate::node::files::snapshot_writer::SnapshotTask;
-use crate::node::recovery::server_data::ServerData;
 
 /// How long `snapshot` waits for another snapshot to finish.
 const BUSY_MAX: Duration = Duration::from_secs(60);
@@ -60,8 +60,8 @@ impl BackupService for ServerBackups {
         self.event_loop
             .send(Input::SnapshotWritten { snapshot: start.snapshot, durable: written.map(|(durable, _)| durable) });
         let Some((_, bytes)) = written else { return Err(failed("the snapshot cannot be written")) };
-        let name = SnapshotFile::new(start.zxid, self.snapshots.compression).name;
-        let file = self.snapshots.disk.snapshot_dir().open_file(&name).map_err(failed)?;
+        let name = SnapshotFile::new(start.zxid, self.snapshots.files.config.settings.snapshot_compression).name;
+        let file = self.snapshots.files.disk.snapshot_dir().open_file(&name).map_err(failed)?;
         Ok(TakenSnapshot { file, bytes, zxid: start.zxid })
     }
 
@@ -87,7 +87,7 @@ impl BackupService for ServerBackups {
             return Err(BackupCommandError::NotNow("the server is stopping and cannot restore a database".to_owned()));
         }
         self.snapshots.metrics.sample(BasicSummary::restore_time, millis(began.elapsed()));
-        Ok(self.snapshots.database.read().last_zxid())
+        Ok(self.snapshots.files.database.read().last_zxid())
     }
 
     fn stored_snapshot(&self, zxid: Option<Zxid>) -> Result<StoredSnapshot, BackupCommandError> {
@@ -113,11 +113,11 @@ impl ServerBackups {
         Self {
             snapshots: data.snapshots.clone(),
             event_loop: event_loop.clone(),
-            tree: data.tree,
+            tree: data.files.config.tree,
             is_standalone: settings.ensemble.is_none(),
             restoring: Mutex::new(()),
             stored: StoredBackups::new(
-                Arc::clone(&data.disk),
+                Arc::clone(&data.files.disk),
                 Arc::clone(&data.log_index),
                 event_loop.clone(),
                 Arc::clone(&view.pulse),
@@ -137,7 +137,7 @@ impl ServerBackups {
     /// Waits for a limited time without asking for a snapshot: that would make the running one go at full speed.
     fn wait_for_running_snapshot(&self) {
         let deadline = Instant::now() + BUSY_MAX;
-        while self.snapshots.database.read().is_writing_snapshot() && Instant::now() < deadline {
+        while self.snapshots.files.database.read().is_writing_snapshot() && Instant::now() < deadline {
             thread::sleep(CHECK_INTERVAL);
         }
     }

@@ -1,5 +1,4 @@
 //! The server's side of backups: the admin server's commands that take, download and restore snapshots, and that stream the log.
 
 pub(super) mod backups;
-pub(super) mod log_index;
 mod stored_backups;

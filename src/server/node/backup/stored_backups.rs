@@ -12,9 +12,9 @@ use zkd_core::replication::peer::HistoryExtent;
 use zkd_core::wire::ids::Zxid;
 use zkd_io::disk::{BackgroundPace, BackgroundSpeed, Directory, RealDisk, ReportingDisk};
 
-use super::log_index::LogIndex;
 use crate::admin::{BackupCommandError, FilePart, StoredSnapshot, StoredTxns};
-use crate::node::event_loop::EventLoopHandle;
+use crate::node::event_loop_handle::EventLoopHandle;
+use crate::node::files::log_index::LogIndex;
 
 /// The approximate size of the txns in one response, bytes.
 const RESPONSE_BYTES: u64 = 16 << 20;

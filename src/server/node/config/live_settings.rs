@@ -13,7 +13,7 @@ use zkd_io::net::ClientContext;
 use super::peer_config::peer_limits;
 use super::settings::{ServerSettings, SettingsError};
 use crate::admin::{ServerView, announce};
-use crate::node::event_loop::EventLoopHandle;
+use crate::node::event_loop_handle::EventLoopHandle;
 
 /// The parts of a running server whose settings a reload changes.
 #[derive(Clone)]

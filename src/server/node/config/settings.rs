@@ -10,11 +10,12 @@ use zkd_core::database::auth::{AuthConfig, Confinement, EnsembleNames, Identity}
 use zkd_core::database::pipeline::DatabaseLimits;
 use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::database::tree::TreeOptions;
+use zkd_core::files::FilesConfig;
 use zkd_core::replication::peer::EnsembleConfig;
 use zkd_core::replication::zab::{ElectionConfig, ElectionLink, EnsembleError, Membership};
 use zkd_core::time::Millis;
 use zkd_core::wire::ids::Sid;
-use zkd_io::disk::{Directories, LogOptions};
+use zkd_io::disk::{Directories, LoaderThreads, LogOptions};
 use zkd_io::memory::memory_limit::host_resources;
 use zkd_io::net::{ElectionPortConfig, QuorumLoginConfig, QuorumPortConfig, QuorumSasl, ShownLogin};
 use zkd_io::security::secret_bytes;
@@ -125,12 +126,7 @@ impl ServerSettings {
             auth,
             kerberos,
             log: LogOptions::of(config).for_window(budget.writes),
-            recovery: RecoveryOptions {
-                autocreate: config.creates_database(),
-                trust_empty_snapshot: config.trust_empty_snapshot,
-                body_bytes_max: config.record_bytes_max(),
-                is_ensemble_member: config.is_distributed(),
-            },
+            recovery: RecoveryOptions::of(config),
             ensemble,
         })
     }
@@ -172,9 +168,15 @@ impl ServerSettings {
         }
     }
 
-    /// How many txns the server keeps in memory for learners.
-    pub(in crate::node) fn history_txns(&self) -> usize {
-        if self.ensemble.is_some() { self.config.quorum.commit_log_count } else { 0 }
+    /// How the server's files are read and written.
+    pub(in crate::node) fn files_config(&self, hash_seed: u64) -> FilesConfig {
+        let member = self.ensemble.as_ref().map(|ensemble| (ensemble.me, &ensemble.config.membership));
+        let mut files = FilesConfig::new(&self.config, member, Arc::new(self.auth.clone()), hash_seed);
+        files.znode_loader = LoaderThreads::boxed;
+        files.history_bytes_max = self.budget.history;
+        files.sync_bytes_max = self.budget.learner_queues as u64 / 3;
+        files.data_log_dir = absolute(self.config.log_dir()).display().to_string();
+        files
     }
 }
 

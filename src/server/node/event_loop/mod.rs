@@ -6,34 +6,28 @@
 
 pub(super) mod output_executor;
 pub(super) mod role_times;
-pub(super) mod threads;
 mod ticker;
 mod work_times;
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::mpsc::channel;
 use std::task::Waker;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use tokio::runtime::{Handle, RuntimeMetrics};
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::yield_now;
-use zkd_core::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use zkd_core::metrics::BasicSummary;
-use zkd_core::replication::peer::{ExpirySets, Input, Mode, PeerCounters, QuorumPeer, StateMachine, VoterTooSmall};
-use zkd_core::replication::zab::Ensemble;
+use zkd_core::replication::peer::{Input, Mode, QuorumPeer, StateMachine};
 use zkd_core::time::{self, Millis, Now, earliest};
-use zkd_core::wire::ids::{ConnectionId, Zxid};
-use zkd_io::net::{ClientEventSink, Clock, FlowPermit, PeerInputSink};
+use zkd_core::wire::ids::Zxid;
+use zkd_io::net::{Clock, FlowPermit};
 
 use self::output_executor::OutputExecutor;
 use self::ticker::Ticker;
 use self::work_times::WorkTimer;
 use super::clock::millis;
-use super::files::restart_files::CommittedZxidFile;
-use crate::admin::EventLoopQueries;
+use super::event_loop_handle::{EventLoopInbox, Message, PeerQuery};
 
 /// The maximum number of messages that the event loop takes from its queue at once.
 const INPUTS_MAX: usize = 1024;
@@ -49,136 +43,6 @@ const PACING_INTERVAL: Millis = Millis(10);
 /// How often the event loop closes connections that have opened no session in time. Apache rounds their time limit up to ten
 /// seconds.
 const SESSIONLESS_CHECK_INTERVAL: Millis = Millis(1000);
-
-/// Reads or changes the peer between two inputs, for another thread.
-type PeerQuery = Box<dyn FnOnce(&mut QuorumPeer) + Send>;
-
-enum Message {
-    Input(Input),
-    /// An input with a permit. The permit is dropped when the input is handled and the log is not far behind.
-    WithPermit(Input, FlowPermit),
-    Query(PeerQuery),
-    /// A query that waits for the queued work on files: see [`EventLoopHandle::inspect_files`].
-    FileQuery(PeerQuery),
-    /// Finish the requests in flight, then stop.
-    Stop,
-}
-
-/// Sends messages to the event loop.
-#[derive(Clone, Debug)]
-pub struct EventLoopHandle {
-    sender: UnboundedSender<Message>,
-    thread: RuntimeMetrics,
-}
-
-impl EventLoopHandle {
-    /// Returns a handle and the queue that the event loop reads. It will run on `thread`.
-    #[must_use]
-    pub fn new(thread: &Handle) -> (Self, EventLoopInbox) {
-        let (sender, receiver) = unbounded_channel();
-        (Self { sender, thread: thread.metrics() }, EventLoopInbox { receiver })
-    }
-
-    /// Sends the peer an input. After the event loop has stopped, this does nothing.
-    pub fn send(&self, input: Input) {
-        let _ended = self.sender.send(Message::Input(input));
-    }
-
-    /// Calls `query` with the peer and returns the result, or `None` after the event loop has stopped. It waits for the event
-    /// loop, so it must not be called on the event loop's thread.
-    pub fn inspect<T: Send + 'static>(&self, query: impl FnOnce(&mut QuorumPeer) -> T + Send + 'static) -> Option<T> {
-        self.ask(Message::Query, query)
-    }
-
-    /// Like [`Self::inspect`], for a caller that goes on to read or write files. The query waits until the files are as the peer
-    /// assumes, unless that needs space on the disk.
-    pub(super) fn inspect_files<T: Send + 'static>(
-        &self,
-        query: impl FnOnce(&mut QuorumPeer) -> T + Send + 'static,
-    ) -> Option<T> {
-        self.ask(Message::FileQuery, query)
-    }
-
-    fn ask<T: Send + 'static>(
-        &self,
-        kind: fn(PeerQuery) -> Message,
-        query: impl FnOnce(&mut QuorumPeer) -> T + Send + 'static,
-    ) -> Option<T> {
-        let (sender, receiver) = channel();
-        let query = Box::new(move |peer: &mut QuorumPeer| {
-            let _gone = sender.send(query(peer));
-        });
-        self.sender.send(kind(query)).ok()?;
-        receiver.recv().ok()
-    }
-
-    /// Returns the function that the ticker calls at the peer's deadlines.
-    pub(super) fn tick(&self) -> impl Fn() + Send + 'static {
-        let event_loop = self.clone();
-        move || event_loop.send(Input::Tick)
-    }
-
-    /// Tells the event loop to finish the requests in flight and to stop.
-    pub fn stop(&self) {
-        let _ended = self.sender.send(Message::Stop);
-    }
-}
-
-impl ClientEventSink for EventLoopHandle {
-    fn connect(&self, connection: Arc<ClientConnection>, request: SessionRequest) {
-        self.send(Input::Connect(connection, request));
-    }
-
-    fn write(&self, requests: Vec<WriteRequest>) {
-        self.send(Input::Writes(requests));
-    }
-
-    fn connection_closed(&self, connection: ConnectionId) {
-        self.send(Input::Disconnected(connection));
-    }
-}
-
-impl PeerInputSink for EventLoopHandle {
-    fn send(&self, input: Input) {
-        self.send(input);
-    }
-
-    fn send_with_permit(&self, input: Input, permit: FlowPermit) {
-        let _ended = self.sender.send(Message::WithPermit(input, permit));
-    }
-}
-
-impl EventLoopQueries for EventLoopHandle {
-    fn send(&self, input: Input) {
-        self.send(input);
-    }
-
-    fn report(&self) -> PeerCounters {
-        self.inspect(|peer| peer.report()).unwrap_or_default()
-    }
-
-    fn expiry_sets(&self) -> ExpirySets {
-        self.inspect(|peer| peer.expiry_sets()).unwrap_or_default()
-    }
-
-    fn too_small_voter(&self, next: Ensemble) -> Option<VoterTooSmall> {
-        self.inspect(move |peer| peer.check_voter_sizes(&next))?.err()
-    }
-
-    fn busy_time(&self) -> Duration {
-        self.thread.worker_total_busy_duration(0)
-    }
-
-    fn reset(&self) {
-        self.inspect(QuorumPeer::reset_report);
-    }
-}
-
-/// The queue of the event loop's messages.
-#[derive(Debug)]
-pub struct EventLoopInbox {
-    receiver: UnboundedReceiver<Message>,
-}
 
 impl EventLoopInbox {
     /// Waits for the next messages. Returns `None` if no sender is left.
@@ -203,7 +67,6 @@ impl EventLoopInbox {
 pub(super) struct EventLoop {
     peer: QuorumPeer,
     executor: OutputExecutor,
-    committed_zxid: CommittedZxidFile,
     clock: Arc<dyn Clock>,
     ticker: Ticker,
     /// The last zxid that was announced to backups as readable from the log.
@@ -217,14 +80,9 @@ impl EventLoop {
     ///
     /// # Errors
     /// If the ticker thread cannot be started.
-    pub(super) fn new(
-        peer: QuorumPeer,
-        executor: OutputExecutor,
-        committed_zxid: CommittedZxidFile,
-        clock: Arc<dyn Clock>,
-    ) -> io::Result<Self> {
+    pub(super) fn new(peer: QuorumPeer, executor: OutputExecutor, clock: Arc<dyn Clock>) -> io::Result<Self> {
         let ticker = Ticker::start(Arc::clone(&clock), executor.event_loop.tick(), heartbeats_while_busy(&executor))?;
-        Ok(Self { peer, executor, committed_zxid, clock, ticker, announced: Zxid::ZERO, prepared: 0 })
+        Ok(Self { peer, executor, clock, ticker, announced: Zxid::ZERO, prepared: 0 })
     }
 
     /// Runs until the server is told to stop and no request is in flight.
@@ -238,14 +96,14 @@ impl EventLoop {
         loop {
             self.carry_out();
             self.peer.wake_clients();
-            let write_at = self.run_work_that_awaits_files(&mut file_queries);
+            self.run_work_that_awaits_files(&mut file_queries);
             if !self.executor.is_log_behind(self.peer.sync_backlog_bytes()) {
                 permits.clear();
             }
             if stopping && self.peer.is_idle(self.clock.now()) {
                 break;
             }
-            self.ticker.tick_at(earliest(self.next_wakeup(), write_at));
+            self.ticker.tick_at(self.next_wakeup());
             let Some(mut inputs) = inbox.next(&*self.clock).await else { break };
             if inputs.stop {
                 stopping = true;
@@ -275,9 +133,7 @@ impl EventLoop {
             }
             file_queries.extend(inputs.file_queries);
         }
-        if self.executor.stop().await {
-            self.committed_zxid.finish(self.peer.known_committed());
-        }
+        self.executor.stop(self.peer.known_committed()).await;
     }
 
     /// Closes the connections that have opened no session in time, and those that have stopped reading their responses.
@@ -291,20 +147,18 @@ impl EventLoop {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Runs the file `queries`, wakes backups and updates `committedZxid`, as far as the queued work on files is done. Returns when
-    /// `committedZxid` is due again.
-    fn run_work_that_awaits_files(&mut self, queries: &mut Vec<PeerQuery>) -> Option<time::Instant> {
+    /// Runs the file `queries`, wakes backups and updates `committedZxid`, as far as the queued work on files is done.
+    fn run_work_that_awaits_files(&mut self, queries: &mut Vec<PeerQuery>) {
         if !queries.is_empty() && (self.executor.files.is_idle() || self.executor.clients.pulse.disk_is_full()) {
             for query in queries.drain(..) {
                 query(&mut self.peer);
             }
             self.carry_out();
         }
-        if !self.executor.files.are_current() {
-            return None;
+        if self.executor.files.are_current() {
+            self.announce_history();
+            self.executor.files.note_committed(self.peer.known_committed());
         }
-        self.announce_history();
-        self.committed_zxid.update(self.peer.known_committed(), self.clock.now().instant)
     }
 
     /// Records a heartbeat for the probes, with the progress of the log thread.

@@ -10,11 +10,12 @@ use tokio::sync::{Notify, mpsc};
 use zkd_core::config::MemoryBudget;
 use zkd_core::metrics::{Counter, Metrics};
 use zkd_core::replication::peer::{Output, RoleStatus};
+use zkd_core::wire::ids::Zxid;
 use zkd_io::net::ClientContext;
 
-use super::EventLoopHandle;
 use super::role_times::RoleTimes;
 use crate::admin::SharedRoleStatus;
+use crate::node::event_loop_handle::EventLoopHandle;
 use crate::node::files::file_queue::FileQueue;
 use crate::node::ports::ensemble_ports::EnsembleOutputs;
 
@@ -88,11 +89,11 @@ impl OutputExecutor {
         }
     }
 
-    /// Sends learners their last packets and finishes the log. Returns whether all work on files is done.
-    pub(crate) async fn stop(mut self) -> bool {
+    /// Sends learners their last packets and finishes the log.
+    pub(crate) async fn stop(mut self, committed: Zxid) {
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.stop().await;
         }
-        self.files.finish()
+        self.files.finish(committed);
     }
 }

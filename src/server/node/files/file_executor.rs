@@ -1,22 +1,23 @@
-//! Carries out one output of the peer that concerns files, and reports the result to the event loop.
+//! Has one output of the peer that concerns files carried out, and reports the result to the event loop.
 
-use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
 
-use anyhow::anyhow;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
-use zkd_core::database::storage::disk::is_full;
-use zkd_core::database::storage::epochs::{EpochError, EpochFile, write_epoch};
+use zkd_core::files::{Done, FileError, changes_log, kept_file_of};
 use zkd_core::replication::peer::{Input, Output};
-use zkd_core::replication::zab::EnsembleRecord;
+use zkd_core::wire::ids::{LinkId, Zxid};
+use zkd_io::net::Clock;
+use zkd_io::workers::FILE_WORK;
 
+use super::kept_files::KeptFiles;
 use super::log_files::LogFiles;
 use super::member_files::MemberFiles;
+use super::progress_writer::write_last_logged_soon;
 use super::snapshot_writer::SnapshotTask;
 use super::space_wait::SpaceWait;
-use crate::node::event_loop::EventLoopHandle;
-use crate::node::integrity::kept_files::KeptFiles;
+use crate::node::event_loop_handle::EventLoopHandle;
 
 pub(crate) struct FileExecutor {
     pub(crate) log: LogFiles,
@@ -24,7 +25,9 @@ pub(crate) struct FileExecutor {
     /// `None` without `reconfigEnabled`.
     pub(crate) members: Option<Arc<Mutex<MemberFiles>>>,
     pub(crate) kept: Arc<KeptFiles>,
-    pub(crate) is_member: bool,
+    /// Asks for a scrub before the next one is due.
+    pub(crate) scrub: SyncSender<()>,
+    pub(crate) clock: Arc<dyn Clock>,
     pub(crate) event_loop: EventLoopHandle,
     /// Tells the server why it has to stop.
     pub(crate) failures: mpsc::Sender<String>,
@@ -37,70 +40,69 @@ impl FileExecutor {
         if self.has_failed {
             return;
         }
-        if let Err(error) = self.try_to_carry_out(output) {
-            self.has_failed = true;
-            let _already_failed = self.failures.try_send(error.to_string());
-        }
-    }
-
-    fn try_to_carry_out(&mut self, output: Output) -> anyhow::Result<()> {
-        let pulse = &self.snapshots.pulse;
         match output {
             Output::Append(txns) => self.log.append(txns),
             Output::RollLog => self.log.roll(),
             Output::WriteSnapshot(start) => self.snapshots.write_on_thread(start, &self.event_loop),
-            Output::ReadLog { link, after: from, before: until } => {
-                self.log.read_on_thread(link, from, until, &self.event_loop)
-            }
-            Output::DiscardAbove(zxid) => self.log.discard_above(zxid)?,
-            Output::Repair(step) => {
-                let disk = Arc::clone(&self.log.disk);
-                let accepted = EpochFile::Accepted.name();
-                let repaired = self.kept.while_writing(disk.snapshot_dir(), accepted, || self.log.repair(&step));
-                repaired.map_err(|error| anyhow!("cannot replace the damaged files: {error}"))?;
-            }
-            Output::WriteEpoch(file, epoch) => {
-                self.write_small_file(file.name(), || write_epoch(&*self.log.disk, file, epoch), EpochError::is_full)?;
-                if file == EpochFile::Accepted {
-                    self.log.last_logged.write_on_thread();
-                }
-                self.event_loop.send(Input::EpochWritten(file, epoch));
-            }
-            Output::WriteEnsembleRecord(record) => {
-                self.write_small_file(EnsembleRecord::FILE, || record.save(&*self.log.disk), is_full)?
-            }
+            Output::ReadLog { link, after, before } => self.read_log_on_thread(link, after, before),
             Output::MembershipChanged(membership) => {
                 if let Some(members) = &self.members {
                     members.lock().update(&membership);
                 }
             }
-            Output::Truncate(zxid) => {
-                let reloaded = pulse.while_loading(|| self.log.truncate(zxid))?;
-                self.event_loop.send(Input::Truncated(reloaded.map(Box::new)));
+            _ => {
+                if let Err(error) = self.change_files(&output) {
+                    self.has_failed = true;
+                    let _already_failed = self.failures.try_send(error.to_string());
+                }
             }
-            Output::Reload(last) => {
-                let reloaded = pulse.while_loading(|| self.log.reload(last))?;
-                self.event_loop.send(Input::Truncated(Some(Box::new(reloaded))));
-            }
-            Output::TruncateLog(zxid) => {
-                let durable = self.log.truncate_log(zxid)?;
-                self.event_loop.send(Input::LogTruncated(durable));
-            }
-            _ => {}
+        }
+    }
+
+    fn change_files(&mut self, output: &Output) -> Result<(), FileError> {
+        let SnapshotTask { files, pulse, .. } = &self.snapshots;
+        let change = || files.carry_out(output, self.clock.now().wall);
+        let Done { input, is_last_logged_due } = if let Some(name) = kept_file_of(output) {
+            let wait = SpaceWait { pulse, event_loop: &self.event_loop, what: name, may_fit: &|| true };
+            wait.repeat(|| self.kept.while_writing(files.disk.snapshot_dir(), name, change))?
+        } else if changes_log(output) {
+            let mut change = || self.log.while_stopped(change);
+            let loads_database = matches!(output, Output::Truncate(_) | Output::Reload(_));
+            if loads_database { pulse.while_loading(change)? } else { change()? }
+        } else {
+            change()?
+        };
+        if is_last_logged_due {
+            write_last_logged_soon(files);
+        }
+        if let Some(input) = input {
+            self.event_loop.send(input);
         }
         Ok(())
     }
 
-    /// A member repeats `write` until its disk has space. Until then it has no role.
-    fn write_small_file<E: Display>(
-        &self,
-        name: &str,
-        write: impl Fn() -> Result<(), E>,
-        is_full: fn(&E) -> bool,
-    ) -> Result<(), E> {
-        let write = || self.kept.while_writing(self.log.disk.snapshot_dir(), name, &write);
-        let wait =
-            SpaceWait { pulse: &self.snapshots.pulse, event_loop: &self.event_loop, what: name, may_fit: &|| true };
-        wait.repeat(write, |error| self.is_member && is_full(error))
+    /// Reads the txns between two zxids for a learner, on another thread, and gives them to the event loop.
+    fn read_log_on_thread(&self, link: LinkId, after: Zxid, before: Zxid) {
+        let files = Arc::clone(&self.snapshots.files);
+        let event_loop = self.event_loop.clone();
+        let scrub = self.scrub.clone();
+        let work = move || {
+            let txns = files.read_log(after, before).unwrap_or_else(|error| {
+                tracing::warn!(
+                    error = error.to_string(),
+                    "cannot read the log for a learner; sending it a snapshot instead"
+                );
+                let _asked_already_or_disabled = scrub.try_send(());
+                None
+            });
+            event_loop.send(Input::LogRead(link, txns));
+        };
+        if let Err(error) = FILE_WORK.begin(work) {
+            tracing::error!(
+                %error,
+                "cannot start a thread to read the log for a learner; sending it a snapshot instead"
+            );
+            self.event_loop.send(Input::LogRead(link, None));
+        }
     }
 }

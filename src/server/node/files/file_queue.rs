@@ -3,16 +3,19 @@
 //! Work that blocks goes to a thread, and so does everything after it until that thread is idle again. So while a server only
 //! appends to its log, no other thread is involved.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
+use std::thread::{self, Thread};
 use std::time::Duration;
-use std::{io, thread};
 
 use parking_lot::{Condvar, Mutex};
 use zkd_core::pulse::Pulse;
 use zkd_core::replication::peer::{FileWork, Input, Output};
+use zkd_core::wire::ids::Zxid;
 use zkd_io::memory::free_pages;
 
+use super::RealFiles;
 use super::file_executor::FileExecutor;
 
 /// How often a server that stops checks whether the work on its files waits for space.
@@ -21,6 +24,8 @@ const FULL_DISK_CHECK: Duration = Duration::from_millis(100);
 pub(crate) struct FileQueue {
     shared: Arc<SharedFiles>,
     to_thread: Sender<Output>,
+    files: Arc<RealFiles>,
+    recorder: Thread,
     pulse: Arc<Pulse>,
 }
 
@@ -40,22 +45,23 @@ struct Queued {
 
 impl FileQueue {
     /// Starts the thread.
-    pub(crate) fn start(executor: FileExecutor) -> io::Result<Self> {
+    pub(crate) fn start(executor: FileExecutor, recorder: Thread) -> io::Result<Self> {
         let event_loop = executor.event_loop.clone();
         let pulse = Arc::clone(&executor.snapshots.pulse);
+        let files = Arc::clone(&executor.snapshots.files);
         let shared =
             Arc::new(SharedFiles { executor: Mutex::new(executor), queued: Mutex::default(), idle: Condvar::new() });
         let (to_thread, outputs) = channel();
-        let files = Arc::clone(&shared);
+        let work = Arc::clone(&shared);
         thread::Builder::new().name("files".to_owned()).spawn(move || {
             for output in outputs {
                 let bytes = txn_bytes(&output);
-                files.executor.lock().carry_out(output);
-                let mut queued = files.queued.lock();
+                work.executor.lock().carry_out(output);
+                let mut queued = work.queued.lock();
                 queued.outputs -= 1;
                 queued.txn_bytes -= bytes;
                 if queued.outputs == 0 {
-                    files.idle.notify_all();
+                    work.idle.notify_all();
                     // The event loop has work that waits until this thread is idle.
                     event_loop.send(Input::Tick);
                     drop(queued);
@@ -63,7 +69,7 @@ impl FileQueue {
                 }
             }
         })?;
-        Ok(Self { shared, to_thread, pulse })
+        Ok(Self { shared, to_thread, files, recorder, pulse })
     }
 
     pub(crate) fn carry_out(&self, output: Output) {
@@ -99,17 +105,26 @@ impl FileQueue {
         if queued.outputs == 0 { self.shared.executor.lock().log.waiting_bytes() } else { queued.txn_bytes }
     }
 
-    /// Finishes all work and the log. Returns false if some of it waits for space, or has failed.
-    pub(crate) fn finish(&self) -> bool {
+    /// Has `committedZxid` written. The files must be [current](Self::are_current).
+    pub(crate) fn note_committed(&self, zxid: Zxid) {
+        if self.files.note_committed(zxid) {
+            self.recorder.unpark();
+        }
+    }
+
+    /// Finishes all work and the log, unless some of it waits for space.
+    pub(crate) fn finish(&self, committed: Zxid) {
         while !self.wait_until_idle(FULL_DISK_CHECK) {
             if self.pulse.disk_is_full() {
-                return false;
+                return;
             }
         }
         let mut executor = self.shared.executor.lock();
         executor.log.stop_writer();
-        executor.log.last_logged.finish();
-        !executor.has_failed
+        if !executor.has_failed {
+            self.files.note_committed(committed);
+        }
+        self.files.finish();
     }
 }
 

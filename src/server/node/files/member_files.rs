@@ -11,7 +11,7 @@ use zkd_core::replication::zab::{Membership, SavedMembers};
 use zkd_core::wire::ids::Sid;
 use zkd_io::disk::RealConfigFiles;
 
-use crate::node::integrity::kept_files::KeptFiles;
+use crate::node::files::kept_files::KeptFiles;
 
 /// The files of a server with `reconfigEnabled`.
 #[derive(Debug)]

@@ -1,12 +1,19 @@
-//! Writes the files of a running server: the txn log, snapshots, and the small files that the next start reads.
+//! The threads that work on the files of a running server. [`zkd_core::files`] decides what they do.
 //!
-//! The peer's outputs enter at `file_queue`, which keeps their order. `file_executor` passes each to the module for its file.
+//! `server_data` opens the files. The peer's outputs enter at `file_queue`, which keeps their order. `file_executor` passes each to
+//! the core, or to the thread for its file.
 
 pub(super) mod file_executor;
 pub(super) mod file_queue;
-pub(super) mod last_logged;
+pub(super) mod kept_files;
 pub(super) mod log_files;
+pub(super) mod log_index;
 pub(super) mod member_files;
-pub(super) mod restart_files;
+mod progress_writer;
+pub(super) mod recovery_advice;
+pub(super) mod server_data;
 pub(super) mod snapshot_writer;
-pub(super) mod space_wait;
+mod space_wait;
+
+/// A server's files on its real disk.
+pub(super) type RealFiles = zkd_core::files::ServerFiles<std::sync::Arc<zkd_io::disk::RealDisk>>;

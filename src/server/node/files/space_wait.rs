@@ -1,13 +1,13 @@
 //! Repeats a write that a member cannot do without, until its disk has space.
 
-use std::fmt::Display;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use zkd_core::files::FileError;
 use zkd_core::pulse::Pulse;
 use zkd_core::replication::peer::Input;
 
-use crate::node::event_loop::EventLoopHandle;
+use crate::node::event_loop_handle::EventLoopHandle;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The size of a file is only an estimate, so the write is tried again after this time even if it does not seem to fit.
@@ -23,24 +23,17 @@ pub(crate) struct SpaceWait<'a> {
 }
 
 impl SpaceWait<'_> {
-    /// Calls `write` until it returns anything but an error that `is_full`. Meanwhile the server has no role.
-    pub(crate) fn repeat<T, E: Display>(
-        &self,
-        mut write: impl FnMut() -> Result<T, E>,
-        is_full: impl Fn(&E) -> bool,
-    ) -> Result<T, E> {
+    /// Calls `write` until it returns anything but an error that awaits space. Meanwhile the server has no role.
+    pub(crate) fn repeat<T>(&self, mut write: impl FnMut() -> Result<T, FileError>) -> Result<T, FileError> {
         let mut written = write();
-        let error = match &written {
-            Err(error) if is_full(error) => error,
-            _ => return written,
-        };
+        let Err(error @ FileError { awaits_space: true, .. }) = &written else { return written };
         tracing::error!(
             %error,
             "the disk is full: this server has no role until it can write {}; make space in dataDir",
             self.what
         );
         let mut failed_at = Instant::now();
-        while written.as_ref().is_err_and(&is_full) {
+        while written.as_ref().is_err_and(|error| error.awaits_space) {
             // Another writer may have reported that its own file fits.
             self.report_full(true);
             thread::sleep(CHECK_INTERVAL);

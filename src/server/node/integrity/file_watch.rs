@@ -13,21 +13,20 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
 use zkd_core::database::storage::epochs::EpochFile;
-use zkd_core::database::storage::suspect_tree;
+use zkd_core::files::needed_files::MissingFile;
+use zkd_core::files::suspect_tree;
 use zkd_core::metrics::Metrics;
 use zkd_core::replication::peer::QuorumPeer;
 use zkd_core::replication::zab::EnsembleRecord;
 use zkd_core::wire::ids::Zxid;
-use zkd_io::disk::RealDisk;
 
-use super::damaged_files::keep_replaced_files;
-use super::kept_files::KeptFiles;
-use super::needed_files::{MissingFile, NeededFiles};
 use super::restore_watch::RestoreWatch;
 use crate::node::config::settings::ServerSettings;
-use crate::node::event_loop::EventLoopHandle;
+use crate::node::event_loop_handle::EventLoopHandle;
+use crate::node::files::RealFiles;
+use crate::node::files::kept_files::KeptFiles;
 use crate::node::files::member_files::MemberFiles;
-use crate::node::recovery::server_data::ServerData;
+use crate::node::files::server_data::ServerData;
 
 /// How often the files are checked.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -56,24 +55,26 @@ impl FileWatch {
         members: Option<Arc<Mutex<MemberFiles>>>,
         event_loop: &EventLoopHandle,
     ) -> io::Result<Self> {
-        let _next_check_tries_again = data.needed.find_missing(&*data.disk);
+        let _next_check_tries_again = data.files.needed.find_missing(&*data.files.disk);
         if settings.ensemble.is_some() {
             let names = [EpochFile::Accepted.name(), EpochFile::Current.name(), EnsembleRecord::FILE];
             for name in names {
-                data.kept.keep(data.disk.snapshot_dir(), name);
+                data.kept.keep(data.files.disk.snapshot_dir(), name);
             }
-            data.kept.keep(data.disk.snapshot_dir().root(), "myid");
+            data.kept.keep(data.files.disk.snapshot_dir().root(), "myid");
         }
         let watcher = FileWatcher {
-            disk: Arc::clone(&data.disk),
-            needed: Arc::clone(&data.needed),
+            files: Arc::clone(&data.files),
             metrics: Arc::clone(&data.snapshots.metrics),
             event_loop: event_loop.clone(),
             members,
             kept: Arc::clone(&data.kept),
             attempts: 0,
             last_attempt: Instant::now(),
-            restore_watch: RestoreWatch::new(data.snapshots.compression, &data.disk),
+            restore_watch: RestoreWatch::new(
+                data.snapshots.files.config.settings.snapshot_compression,
+                &data.files.disk,
+            ),
         };
         let (requests, asked) = channel();
         thread::Builder::new().name("file-watch".to_owned()).spawn(move || watcher.run(&asked))?;
@@ -92,8 +93,7 @@ impl FileWatch {
 }
 
 struct FileWatcher {
-    disk: Arc<RealDisk>,
-    needed: Arc<NeededFiles>,
+    files: Arc<RealFiles>,
     metrics: Arc<Metrics>,
     event_loop: EventLoopHandle,
     members: Option<Arc<Mutex<MemberFiles>>>,
@@ -135,30 +135,30 @@ impl FileWatcher {
         if let Some(members) = &self.members {
             members.lock().retry();
         }
-        if let Err(error) = self.disk.restore_directories() {
+        if let Err(error) = self.files.disk.restore_directories() {
             tracing::debug!(%error, "cannot create a data directory again");
         }
         // A new snapshot also begins a new log, and the server would stop if it could not.
-        for dir in [self.disk.snapshot_dir(), self.disk.log_dir()] {
+        for dir in [self.files.disk.snapshot_dir(), self.files.disk.log_dir()] {
             if dir.is_removed() {
                 self.report(Some(&dir.to_string()));
                 return false;
             }
         }
-        if let Err(error) = self.restore_watch.check(&self.disk, &self.needed) {
+        if let Err(error) = self.restore_watch.check(&self.files.disk, &self.files.needed) {
             tracing::debug!(%error, "cannot check for restored files, or give way to them");
         }
         // If the newest log was overwritten, the files are now those of another database, and the server stops.
-        if self.disk.log_dir().check_newest_log().is_err() {
+        if self.files.disk.log_dir().check_newest_log().is_err() {
             return false;
         }
         if let Err(error) = self.follow_suspect_tree() {
             tracing::debug!(%error, "cannot update the files about a suspect tree");
         }
         let unrestored = self.restore_kept_files();
-        let Ok(missing) = self.needed.find_missing(&*self.disk) else { return false };
+        let Ok(missing) = self.files.needed.find_missing(&*self.files.disk) else { return false };
         if missing.is_none() {
-            self.needed.remove_emptied_logs(&*self.disk);
+            self.files.needed.remove_emptied_logs(&*self.files.disk);
         }
         match missing {
             Some(file) if self.keeps_log() => {
@@ -173,19 +173,10 @@ impl FileWatcher {
         }
     }
 
-    /// Takes the operator's answer to a tree that has failed its digests. Until then, its file is written again if it is removed.
+    /// Takes the operator's answer to a tree that has failed its digests.
     fn follow_suspect_tree(&self) -> io::Result<()> {
-        let is_suspect = self.metrics.repair.is_tree_suspect.load(Relaxed);
-        if self.metrics.repair.has_copied_suspect_tree.swap(false, Relaxed)
-            && let Err(error) = keep_replaced_files(&self.disk)
-        {
-            tracing::warn!(%error, "cannot keep the old snapshots and logs; copy version-2 before a purge removes them");
-        }
-        let is_accepted = suspect_tree::take_answer(&*self.disk)?;
-        if !is_accepted {
-            return suspect_tree::record(&*self.disk, is_suspect);
-        }
-        if is_suspect {
+        let Some(is_suspect) = self.event_loop.inspect(|peer| peer.is_tree_suspect()) else { return Ok(()) };
+        if suspect_tree::follow(&*self.files.disk, is_suspect)? {
             self.event_loop.inspect(QuorumPeer::accept_tree);
             tracing::info!("an operator has accepted the tree that had failed its digest check");
         }
@@ -229,7 +220,7 @@ impl FileWatcher {
 
     fn report(&self, missing: Option<&str>) {
         *self.metrics.files.missing.lock() = missing.map(str::to_owned);
-        let before = std::mem::replace(&mut *self.needed.missing.lock(), missing.map(str::to_owned));
+        let before = std::mem::replace(&mut *self.files.needed.missing.lock(), missing.map(str::to_owned));
         match (before, missing) {
             (None, Some(name)) => self.warn(name),
             (Some(_), None) => tracing::info!("the files are complete again"),

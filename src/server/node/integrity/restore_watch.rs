@@ -13,11 +13,10 @@ use zkd_core::config::Compression;
 use zkd_core::database::storage::Dir;
 use zkd_core::database::storage::flushed_zxid::FLUSHED_FILE;
 use zkd_core::database::storage::last_logged::{LAST_LOGGED_FILE, last_logged_in};
+use zkd_core::files::committed_zxid::COMMITTED_FILE;
+use zkd_core::files::needed_files::NeededFiles;
 use zkd_core::wire::ids::Zxid;
 use zkd_io::disk::{FileStamp, OwnFiles, RealDisk, Writer};
-
-use super::needed_files::NeededFiles;
-use crate::node::files::restart_files::COMMITTED_FILE;
 
 /// How long after the deletion a snapshot that appears still belongs to it.
 const COPY_MAX: Duration = Duration::from_secs(3600);

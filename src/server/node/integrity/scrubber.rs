@@ -9,15 +9,14 @@ use std::time::Duration;
 
 use zkd_core::database::storage::Dir;
 use zkd_core::database::storage::log_files::{files_from, list_logs};
-use zkd_core::database::storage::scrub::{find_damage, has_epochs};
 use zkd_core::database::storage::snapshot_files::list_snapshots;
-use zkd_core::replication::peer::{ExpectedFiles, Input, MemberFiles, QuorumPeer};
-use zkd_core::replication::zab::EnsembleRecord;
+use zkd_core::files::scrub::{find_damage, has_member_files};
+use zkd_core::replication::peer::{ExpectedFiles, Input, QuorumPeer};
 use zkd_io::disk::{BackgroundSpeed, RealDisk, ReportingDisk};
 use zkd_io::memory::free_pages;
 
 use crate::node::config::settings::ServerSettings;
-use crate::node::event_loop::EventLoopHandle;
+use crate::node::event_loop_handle::EventLoopHandle;
 use crate::node::files::snapshot_writer::SnapshotTask;
 
 /// How fast a scrub reads.
@@ -27,29 +26,19 @@ const RETRY: Duration = Duration::from_secs(1);
 /// A scrub writes at most this many snapshots. The first may not include damaged txns that were still in flight.
 const SNAPSHOTS_MAX: usize = 2;
 
-/// Asks for a scrub before the next one is due.
-#[derive(Clone, Debug)]
-pub(crate) struct ScrubTrigger(SyncSender<()>);
-
-impl ScrubTrigger {
-    pub(crate) fn scrub_soon(&self) {
-        let _asked_already_or_disabled = self.0.try_send(());
-    }
-}
-
-/// Starts the thread, unless `scrubInterval` is 0.
+/// Starts the thread, unless `scrubInterval` is 0. A message to the sender asks for a scrub before the next one is due.
 pub(crate) fn start_scrubbing(
     settings: &ServerSettings,
     snapshots: &SnapshotTask,
     event_loop: &EventLoopHandle,
-) -> io::Result<ScrubTrigger> {
+) -> io::Result<SyncSender<()>> {
     let (trigger, triggered) = sync_channel(1);
     if let Some(interval) = settings.config.scrub_interval {
         let body_bytes_max = settings.recovery.body_bytes_max;
         let scrubber = Scrubber { snapshots: snapshots.clone(), event_loop: event_loop.clone(), body_bytes_max };
         thread::Builder::new().name("scrub".to_owned()).spawn(move || scrubber.run(interval, &triggered))?;
     }
-    Ok(ScrubTrigger(trigger))
+    Ok(trigger)
 }
 
 struct Scrubber {
@@ -114,7 +103,7 @@ impl Scrubber {
 
     /// Checks the snapshot and the log. Files that are truncated or purged meanwhile look damaged, so then it begins again.
     fn find_damage(&self) -> io::Result<Option<String>> {
-        let disk = &*self.snapshots.disk;
+        let disk = &*self.snapshots.files.disk;
         let newest_snapshot = || list_snapshots(disk).map(|files| files.into_iter().next());
         loop {
             let expected = self.expected_files();
@@ -148,11 +137,11 @@ impl Scrubber {
 
     /// Writes the small files again if they do not contain what the server knows.
     fn scrub_small_files(&self) -> io::Result<()> {
-        let disk = &*self.snapshots.disk;
+        let disk = &*self.snapshots.files.disk;
         let expected = self.expected_files();
-        let mut is_damaged = self.snapshots.last_logged.rewrite_if_damaged()?;
-        if let Some(MemberFiles { epochs, record }) = &expected.member {
-            let are_intact = has_epochs(disk, *epochs)? && EnsembleRecord::load(disk)?.as_ref() == Ok(record);
+        let mut is_damaged = self.snapshots.files.rewrite_last_logged_if_damaged()?;
+        if let Some(member) = &expected.member {
+            let are_intact = has_member_files(disk, member)?;
             // The peer may have changed the files itself while they were being read.
             if !are_intact && self.expected_files().member == expected.member {
                 self.event_loop.inspect_files(QuorumPeer::rewrite_epoch_files);

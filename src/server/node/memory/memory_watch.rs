@@ -16,7 +16,7 @@ use zkd_io::memory::allocator::return_free_memory;
 use super::quota_watch::QuotaWatch;
 use crate::admin::ServerView;
 use crate::node::config::settings::ServerSettings;
-use crate::node::event_loop::EventLoopHandle;
+use crate::node::event_loop_handle::EventLoopHandle;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// After this many intervals the limits may log again.

@@ -16,10 +16,10 @@ use zkd_io::net::{
 use crate::admin::ServerView;
 use crate::node::config::settings::ServerSettings;
 use crate::node::config::tls_keys::TlsKeys;
-use crate::node::event_loop::EventLoopHandle;
-use crate::node::event_loop::threads::Threads;
-use crate::node::recovery::server_data::ServerData;
+use crate::node::event_loop_handle::EventLoopHandle;
+use crate::node::files::server_data::ServerData;
 use crate::node::server_error::ServerError;
+use crate::node::threads::Threads;
 
 /// How long a stopping server may take to send learners its last packets.
 const LAST_PACKETS_MAX: Duration = Duration::from_millis(200);
@@ -41,7 +41,8 @@ impl EnsemblePorts {
         event_loop: &EventLoopHandle,
         threads: &Threads,
     ) -> Result<Option<Self>, ServerError> {
-        let quorum_tls = tls_keys.quorum_tls(&settings.config.tls).with_revocations_of(Arc::clone(&data.database));
+        let quorum_tls =
+            tls_keys.quorum_tls(&settings.config.tls).with_revocations_of(Arc::clone(&data.files.database));
         let Some(ensemble) = &settings.ensemble else { return Ok(None) };
         threads.event_loop.spawn(quorum_tls.clone().watch_own_certificates());
         let own = &settings.config;
@@ -53,11 +54,11 @@ impl EnsemblePorts {
         let config = ElectionPortConfig { quorum_tls: quorum_tls.clone(), ..ensemble.election.clone() };
         let open = ElectionPort::open(config, Arc::clone(&addresses), Arc::clone(&inputs));
         let election = threads.event_loop.block_on(open).map_err(ServerError::Election)?;
-        let config = QuorumPortConfig { tree: data.tree, quorum_tls, ..ensemble.quorum.clone() };
+        let config = QuorumPortConfig { tree: data.files.config.tree, quorum_tls, ..ensemble.quorum.clone() };
         let quorum = QuorumPort::new(
             config,
             addresses,
-            Arc::clone(&data.database),
+            Arc::clone(&data.files.database),
             inputs,
             Arc::clone(&data.snapshots.metrics),
             threads.event_loop.clone(),

@@ -7,14 +7,14 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use zkd_core::database::storage::Dir;
-use zkd_core::database::storage::retention::{Purge, SNAPSHOTS_MIN};
-use zkd_core::operations::purge::old_files;
+use zkd_core::files::committed_zxid::read_committed;
+use zkd_core::files::purge::old_files;
+use zkd_core::files::retention::{Purge, SNAPSHOTS_MIN};
 use zkd_core::wire::ids::Zxid;
 use zkd_io::disk::{
     Directories, Directory, DiskUsage, FreeingPace, ReadOnlyDisk, VERSION_DIR, Volume, free_padding, remove_gradually,
     wait_until_freed,
 };
-use zkd_server::node::read_committed_zxid;
 
 use super::{ScriptEnv, print_error_line, print_text};
 
@@ -91,7 +91,8 @@ fn make_room(disk: &ReadOnlyDisk, logs: &Directory, snapshots: &Directory, keep:
     // A server may be writing the last log.
     free_padding(logs, &usage.files.logs[..usage.files.logs.len().saturating_sub(1)]);
     usage = measure()?;
-    let (committed, before) = (read_committed_zxid(disk).context("read committedZxid")?, usage.files.snapshots.len());
+    let (committed, before) =
+        (read_committed(disk).context("read committedZxid")?.unwrap_or_default(), usage.files.snapshots.len());
     // The beginning of an epoch is not a txn, and the history before it is committed.
     let is_committed = |zxid: Zxid| zxid <= committed || zxid.counter() == 0;
     while is_full(&usage)

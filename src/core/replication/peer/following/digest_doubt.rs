@@ -6,6 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use tracing::error;
 
 use crate::database::pipeline::TreeVerdict;
+use crate::database::storage::repair::RepairStep;
+use crate::replication::peer::Output;
 use crate::replication::peer::leave::Outcome;
 use crate::replication::peer::state::{PeerState, TreeTrust, Upstream};
 use crate::replication::zab::{DigestMessage, Packet};
@@ -69,7 +71,7 @@ pub(super) fn digest_message(peer: &mut PeerState, now: Now, message: DigestMess
         DigestMessage::Suspect(zxid) => {
             error!(%zxid, "the tree that the leader has just sent failed its digest check when that leader started");
             peer.set_tree_suspect(true);
-            peer.config.metrics.repair.has_copied_suspect_tree.store(true, Relaxed);
+            peer.outbox.after_log(Output::Repair(RepairStep::KeepReplaced));
             Ok(())
         }
         DigestMessage::Confirmed(_) => {

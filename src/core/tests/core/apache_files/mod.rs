@@ -13,19 +13,20 @@ use serde_json::Value;
 use zkd_core::config::Compression;
 use zkd_core::database::storage::log_files::list_logs;
 use zkd_core::database::storage::recovery::{
-    DatabaseOrigin, Recovered, RecoveryError, RecoveryNote, RecoveryOptions, RecoveryTarget, recover,
+    DatabaseOrigin, Recovered, RecoveryError, RecoveryNote, RecoveryOptions, RecoveryTarget,
 };
 use zkd_core::database::storage::snapshot::{SnapshotWriter, Trailer, read_snapshot};
 use zkd_core::database::storage::snapshot_body::{
     SnapshotSink, put_acl, put_count, put_session, put_terminator, put_znode,
 };
 use zkd_core::database::storage::snapshot_files::list_snapshots;
-use zkd_core::database::storage::truncate::{carry_out, plan_truncation};
 use zkd_core::database::storage::txn_log::{
     BODY_BYTES_MAX_DEFAULT, LogFault, LogReader, LogStep, put_header, put_record,
 };
 use zkd_core::database::storage::{Dir, Disk, MemoryDisk};
 use zkd_core::database::tree::{StoredStat, TreeOptions};
+use zkd_core::files::load::recover;
+use zkd_core::files::truncate::{carry_out, plan_truncation};
 use zkd_core::replication::peer::DatabaseLoader;
 use zkd_core::wire::ids::{SessionId, Zxid};
 use zkd_core::wire::proto::AclBytes;

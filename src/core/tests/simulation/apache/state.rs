@@ -101,6 +101,9 @@ impl ApacheState {
         match input {
             Input::Durable(durable) => self.unflushed.retain(|zxid| *zxid > durable.zxid()),
             Input::EpochWritten(..) | Input::Truncated(_) => self.disk_work -= 1,
+            Input::SnapshotWritten { durable: None, .. } => {
+                self.outputs.push_back(Output::Fail("no snapshot".to_owned()))
+            }
             Input::SnapshotWritten { snapshot, .. } => {
                 self.disk_work -= 1;
                 self.database.write().end_snapshot(*snapshot);

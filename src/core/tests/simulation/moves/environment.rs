@@ -2,12 +2,13 @@
 
 use zkd_core::replication::peer::{Input, LearnerPort, Output};
 use zkd_core::replication::zab::{Membership, Notification};
-use zkd_core::time::Millis;
+use zkd_core::time::{Millis, Now};
 use zkd_core::wire::ids::{LinkId, Sid};
 
 use super::host::{Host, HostId};
 use super::network::Purpose;
 use super::{Event, Site};
+use crate::schedule::ms;
 use crate::support::environment::{ConnId, Environment, Work};
 use crate::support::quorum_port::QuorumPort;
 use crate::support::storage::Storage;
@@ -17,7 +18,10 @@ impl Environment for Site {
     type Node = HostId;
 
     const STEP_BYTES: usize = 4000;
-    const RECORD_LOGGED_EVERY: u32 = 8;
+
+    fn now(&self, _: HostId) -> Now {
+        self.clock()
+    }
 
     fn storage(&mut self, host: HostId) -> &mut Storage {
         &mut self.process(host).storage
@@ -33,7 +37,11 @@ impl Environment for Site {
     }
 
     fn plan(&mut self, host: HostId, work: Work) {
-        let takes = self.random.u64(100..5000);
+        let takes = match work {
+            Work::Record(Millis(wait_ms)) => ms(wait_ms),
+            Work::RetryLog | Work::RetryFile | Work::RetrySnapshot(..) => ms(500),
+            _ => self.random.u64(100..5000),
+        };
         self.after(takes, Event::Work { host, boot: self.hosts[host].boots, work });
     }
 

@@ -15,7 +15,10 @@ impl Site {
         match self.random.u32(..4) {
             0 => self.crash(host),
             1 => self.process(host).outputs_until_crash = Some(self.random.u32(..60)),
-            2 => self.hosts[host].volume.disk.set_fuse(Some(self.random.u32(..20))),
+            2 => {
+                self.hosts[host].volume.disk.risk_trouble(20, &mut self.random);
+                self.after(ms(5000), Event::Heal);
+            }
             _ => self.partition(host),
         }
     }
@@ -42,10 +45,16 @@ impl Site {
         self.after(lasts, Event::Heal);
     }
 
+    /// Ends a partition, and makes space on all disks.
+    pub(super) fn heal(&mut self) {
+        self.cut_off.clear();
+        self.hosts.iter().for_each(|host| host.volume.disk.set_full(false));
+    }
+
     /// Ends all faults.
     pub(super) fn calm_down(&mut self) {
         self.is_calm = true;
-        self.cut_off.clear();
+        self.heal();
         for host in &mut self.hosts {
             host.volume.disk.set_fuse(None);
             if let Some(process) = &mut host.process {

@@ -8,15 +8,10 @@ use std::sync::Arc;
 use zkd_core::config::Config;
 use zkd_core::database::auth::AuthConfig;
 use zkd_core::database::storage::flushed_zxid::create_flushed;
-use zkd_core::database::storage::recovery::RecoveryOptions;
-use zkd_core::database::storage::repair::RepairHistory;
-use zkd_core::database::tree::TreeOptions;
-use zkd_core::replication::peer::{
-    EnsembleConfig, Input, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, RepairState, RoleStatus, can_be_repaired,
-};
+use zkd_core::replication::peer::{EnsembleConfig, Input, PeerConfig, PeerLimits, QuorumPeer, RoleStatus};
 use zkd_core::replication::zab::{ElectionConfig, Membership, SavedMembers};
 use zkd_core::time::{Instant, Millis};
-use zkd_core::wire::ids::{Sid, Zxid};
+use zkd_core::wire::ids::Sid;
 
 use super::clients::Visit;
 use super::entries::Address;
@@ -34,7 +29,7 @@ use crate::support::disk::SimDisk;
 use crate::support::executor::OutputExecutor;
 use crate::support::log_writer::LogFiles;
 use crate::support::quorum_port::QuorumPort;
-use crate::support::storage::{OpenOptions, Storage};
+use crate::support::storage::{Storage, files_config};
 use crate::trace::input_line;
 
 pub(super) type HostId = usize;
@@ -43,8 +38,6 @@ pub(super) type HostId = usize;
 #[derive(Default)]
 pub(super) struct Volume {
     pub(super) disk: Rc<SimDisk>,
-    /// The content of `committedZxid`.
-    pub(super) committed: Zxid,
     /// Apache has run on it last. The model borrows zkd's storage, so the disk has files that Apache would not have written.
     pub(super) is_apaches: bool,
     pub(super) descent: Descent,
@@ -161,56 +154,46 @@ impl Site {
         let volume = &mut host.volume;
         if volume.is_apaches || host.runs_apache {
             // The empty `flushedZxid` ends the log at a hole, as Apache's recovery does.
+            volume.disk.process_ended();
+            volume.disk.set_full(false);
             take_zkd_files(&volume.disk);
             create_flushed(&*volume.disk).expect("a disk that works");
-            volume.committed = Zxid::ZERO;
+            volume.descent.remembers_committed = Default::default();
         }
         volume.is_apaches = host.runs_apache;
 
         let is_member = membership.is_some();
-        let options = OpenOptions {
-            recovery: RecoveryOptions {
-                autocreate: config.creates_database(),
-                is_ensemble_member: is_member,
-                body_bytes_max: config.record_bytes_max(),
-                ..RecoveryOptions::default()
-            },
-            is_member,
-            tree: TreeOptions::of_config(&config, seed),
-            history_txns: self.plan.history_txns,
-            log_files: LogFiles::Exact,
-        };
-        let auth = Arc::new(AuthConfig { skip_acl: true, ..AuthConfig::default() });
-        let may_repair = membership.as_ref().is_some_and(|known| can_be_repaired(host.id, known.committed(), false));
-        let (storage, recovered, damage) =
-            Storage::open_or_repair(&volume.disk, &options, Arc::clone(&auth), may_repair && !host.runs_apache)?;
-        let committed = volume.committed;
-        let recovered = RecoveredState { committed, ..recovered };
-
-        let mut saved_members = None;
-        if let Some(membership) = membership.as_ref().filter(|_| config.reconfig) {
-            let mut saved = SavedMembers::new(ZOO_CFG.into(), host.id, membership, config.dynamic_file.clone());
-            saved.save(membership, &host.files).expect("files that can be written");
-            saved_members = Some(saved);
-        }
         let election = ElectionConfig::default();
         let config = PeerConfig {
             generated_secret: None,
             sid: if is_member { host.id } else { Sid(1) },
-            settings: Arc::new(config),
-            auth,
+            settings: Arc::new(Config { self_repair: !host.runs_apache, ..config }),
+            auth: Arc::new(AuthConfig { skip_acl: true, ..AuthConfig::default() }),
             epoch_txns_max: is_member.then_some(u32::MAX - 1),
             metrics: Arc::default(),
             limits: PeerLimits::NONE,
             seed,
             ensemble: membership.clone().map(|membership| EnsembleConfig { membership, election }),
         };
+        let (storage, recovered, repair) = Storage::start(&volume.disk, files_config(&config), LogFiles::Exact, now)?;
+        let (committed, remembered) = (recovered.committed, volume.descent.remembers_committed);
+        assert!(
+            committed >= remembered,
+            "[committed] {}/{} has forgotten that {remembered} is committed",
+            host.address,
+            host.id.0
+        );
+
+        let mut saved_members = None;
+        if let Some(membership) = membership.as_ref().filter(|_| config.settings.reconfig) {
+            let mut saved =
+                SavedMembers::new(ZOO_CFG.into(), host.id, membership, config.settings.dynamic_file.clone());
+            saved.save(membership, &host.files).expect("files that can be written");
+            saved_members = Some(saved);
+        }
         let program = if host.runs_apache {
             ServerProgram::Apache(Box::new(ApacheMember::new(config, recovered, now)))
         } else {
-            let history = RepairHistory::load(&*volume.disk).map_err(|error| error.to_string())?;
-            let is_tree_suspect = storage.is_tree_suspect;
-            let repair = RepairState { is_enabled: true, history, damage, committed, is_tree_suspect };
             ServerProgram::Zkd(Box::new(QuorumPeer::new(config, recovered, now).with_repair_state(now, repair)))
         };
         Ok(Process {
@@ -228,7 +211,7 @@ impl Site {
             election: BTreeMap::new(),
             quorum_port: QuorumPort::default(),
             visits: Vec::new(),
-            watch: Watch::default(),
+            watch: Watch::new(committed),
         })
     }
 
@@ -283,29 +266,23 @@ impl Site {
         let status = Arc::clone(&self.process(host).status);
         self.check_voters(host, &status);
         self.serve_clients(host);
-        // `committedZxid` is always a little behind.
-        if self.one_in(4) {
-            self.write_committed(host);
+        if let Some(known) = self.process(host).program.zkd().map(QuorumPeer::known_committed) {
+            self.note_committed(host, known);
+            self.expect_remembered(host, known);
         }
         let now = self.clock();
         let process = self.process(host);
         if process.stopping && process.program.zkd().is_none_or(|peer| peer.is_idle(now)) {
-            let _lost_txns_were_not_acknowledged = process.storage.log.close(&process.storage.disk);
-            self.write_committed(host);
-            return self.end_process(host, Death::Kill);
+            if self.finish_files(host) {
+                self.end_process(host, Death::Kill);
+            }
+            return;
         }
         let Some(due) = process.program.machine().next_deadline() else { return };
         if process.tick_at.is_none_or(|planned| due < planned || planned <= now.instant) {
             let wait = ms(due.since(now.instant).0.max(1));
             process.tick_at = Some(due.max(now.instant + Millis(1)));
             self.after(wait, Event::Step { host, boot });
-        }
-    }
-
-    fn write_committed(&mut self, host: HostId) {
-        let Host { process: Some(process), volume, .. } = &mut self.hosts[host] else { return };
-        if let Some(peer) = process.program.zkd().filter(|_| process.storage.file_queue.is_empty()) {
-            volume.committed = volume.committed.max(peer.known_committed());
         }
     }
 

@@ -22,6 +22,7 @@ mod tools;
 use std::collections::BTreeSet;
 
 use zkd_core::time::{Instant, Now, WallTime};
+use zkd_core::wire::ids::Zxid;
 
 use self::certificates::Certificates;
 use self::entries::{Address, Entries};
@@ -65,6 +66,13 @@ enum Event {
     },
     /// The service manager starts a server again.
     Restart(HostId),
+    /// It is a moment since a server learnt that `zxid` is committed, when its disk had had so many `errors`.
+    Remembered {
+        host: HostId,
+        boot: u32,
+        zxid: Zxid,
+        errors: u32,
+    },
     Write,
     Fault,
     Heal,
@@ -190,9 +198,14 @@ impl Site {
             Event::Closed { conn, end, is_network_failure } => self.closed(conn, end, is_network_failure),
             Event::Restart(host) if self.hosts[host].should_run => self.start(host),
             Event::Restart(_) => {}
+            Event::Remembered { host, boot, zxid, errors } => {
+                if self.runs(host, boot) && self.hosts[host].volume.disk.errors() == errors {
+                    self.hosts[host].volume.descent.remembers_committed = zxid;
+                }
+            }
             Event::Write => self.write_somewhere(),
             Event::Fault => self.fault(),
-            Event::Heal => self.cut_off.clear(),
+            Event::Heal => self.heal(),
         }
     }
 

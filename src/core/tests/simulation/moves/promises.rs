@@ -9,9 +9,10 @@ use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
 use zkd_core::wire::ids::{Sid, Zxid};
 use zkd_core::wire::path::CONFIG;
 
-use super::Site;
 use super::entries::{Address, Entries};
 use super::host::{Host, HostId, Process, Volume};
+use super::{Event, Site};
+use crate::schedule::ms;
 
 pub(super) type WriteNumber = u32;
 pub(super) type Writes = BTreeSet<WriteNumber>;
@@ -48,6 +49,8 @@ pub(super) struct Descent {
     pub(super) recovered_for: Knowledge,
     /// The acknowledged writes that the server has known to be committed.
     kept: Writes,
+    /// The server has known for so long that this txn is committed that no power cut may make it forget.
+    pub(super) remembers_committed: Zxid,
     /// Some epochs have no marks. Rule D3 then cannot always tell that a related history lacks a write.
     pub(super) lacks_marks: bool,
 }
@@ -130,6 +133,14 @@ pub(super) struct Watch {
     /// The servers that have connected since then.
     learners: Vec<HostId>,
     has_written_alone: bool,
+    /// The last txn that it has known to be committed, from its start on.
+    committed: Zxid,
+}
+
+impl Watch {
+    pub(super) fn new(committed: Zxid) -> Self {
+        Self { committed, ..Self::default() }
+    }
 }
 
 /// The writes in a server's tree, each with its zxid.
@@ -154,6 +165,7 @@ impl Site {
         self.ledger.last_incarnation += 1;
         volume.descent.incarnation = self.ledger.last_incarnation;
         volume.descent.kept.clear();
+        volume.descent.remembers_committed = Zxid::ZERO;
         self.hosts[host].volume = volume;
     }
 
@@ -182,14 +194,24 @@ impl Site {
         }
         // After a restart, a server knows only what its files say to be committed.
         let in_tree = writes_in(process);
-        volume.descent.kept.retain(|number| in_tree.get(number).is_some_and(|zxid| *zxid <= volume.committed));
+        volume.descent.kept.retain(|number| in_tree.get(number).is_some_and(|zxid| *zxid <= process.watch.committed));
         self.trace(|site| {
             let host = &site.hosts[id];
             let last = host.process.as_ref().map(|process| process.storage.database.read().last_zxid());
             let program = if host.runs_apache { "Apache" } else { "zkd" };
-            format!("{} starts {program} at {last:?}, committed {}", site.name(id), host.volume.committed)
+            format!("{} starts {program} at {last:?}", site.name(id))
         });
         self.risk_early_crash(id);
+    }
+
+    /// What a server knows to be committed survives a power cut a moment later, unless its disk has failed meanwhile.
+    pub(super) fn expect_remembered(&mut self, host: HostId, zxid: Zxid) {
+        let process = self.process(host);
+        if zxid > process.watch.committed && process.storage.file_queue.is_empty() {
+            process.watch.committed = zxid;
+            let (boot, errors) = (self.hosts[host].boots, self.hosts[host].volume.disk.errors());
+            self.after(ms(1300), Event::Remembered { host, boot, zxid, errors });
+        }
     }
 
     pub(super) fn note_heard(&mut self, host: HostId, sender: HostId) {

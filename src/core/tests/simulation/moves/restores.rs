@@ -35,8 +35,8 @@ fn numbers(database: &Database) -> Writes {
 
 /// The last zxid and the writes with which a server would start, or why it would not.
 fn found_at_start(disk: &SimDisk) -> Result<(Zxid, Writes), String> {
-    let database = try_start(disk)?;
-    let database = database.read();
+    let storage = try_start(disk)?;
+    let database = storage.database.read();
     Ok((database.last_zxid(), numbers(&database)))
 }
 

@@ -1,9 +1,9 @@
 //! The single steps of which an operator's moves consist.
 
 use zkd_core::config::ServerRole;
-use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::database::storage::Dir;
 use zkd_core::replication::peer::Input;
-use zkd_core::wire::ids::{Sid, Zxid};
+use zkd_core::wire::ids::Sid;
 
 use super::Site;
 use super::entries::{Address, Entries, Entry};
@@ -14,6 +14,7 @@ use crate::schedule::ms;
 use crate::server::Death;
 use crate::support::disk::SimDisk;
 use crate::support::environment::Environment;
+use crate::support::storage::remove_files;
 
 /// Where the operator writes the entries.
 #[derive(Clone, Debug)]
@@ -178,12 +179,8 @@ impl Site {
         let mut volume = self.hosts[host].volume.copy();
         if copied == Copied::SnapshotsAndLogs {
             for dir in [Dir::Snapshots, Dir::Logs] {
-                let mut names = volume.disk.names(dir).expect("a disk that works");
-                names.retain(|name| !name.starts_with("snapshot.") && !name.starts_with("log."));
-                names.iter().try_for_each(|name| volume.disk.remove(dir, name)).expect("a disk that works");
-                volume.disk.sync_dir(dir).expect("a disk that works");
+                remove_files(&volume.disk, dir, |name| !name.starts_with("snapshot.") && !name.starts_with("log."));
             }
-            volume.committed = Zxid::ZERO;
         }
         // Apache neither writes nor reads the record of the voters and the epochs.
         if copied == Copied::SnapshotsAndLogs || self.plan.has_apache {

@@ -6,12 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use zkd_core::config::{Config, QuorumConfig, ServerSpec};
-use zkd_core::database::auth::AuthConfig;
-use zkd_core::database::storage::recovery::RecoveryOptions;
-use zkd_core::database::tree::{TreeOptions, TtlEncoding};
 use zkd_core::replication::peer::{
-    EnsembleConfig, Input, LearnerPort, Mode, OracleAnswer, Output, PeerConfig, PeerLimits, QuorumPeer, RecoveredState,
-    StateMachine,
+    EnsembleConfig, Input, LearnerPort, Mode, OracleAnswer, Output, PeerConfig, PeerLimits, QuorumPeer, StateMachine,
 };
 use zkd_core::replication::zab::{ElectionConfig, Ensemble, Membership, Notification, Proof};
 use zkd_core::time::{Instant, Millis, Now, WallTime};
@@ -25,7 +21,7 @@ use crate::support::environment::{ConnId, Environment, LEADER_END, LEARNER_END, 
 use crate::support::executor::OutputExecutor;
 use crate::support::log_writer::LogFiles;
 use crate::support::quorum_port::{QuorumPort, QuorumPortExecutor};
-use crate::support::storage::{OpenOptions, Storage, remove_logs};
+use crate::support::storage::{Storage, files_config, remove_logs};
 
 /// With more events than this, a run is in an endless loop.
 const EVENTS_MAX: u64 = 200_000;
@@ -55,7 +51,6 @@ enum Event {
 #[derive(Default)]
 struct Machine {
     disk: Rc<SimDisk>,
-    committed: Zxid,
     boot: u32,
     process: Option<Process>,
 }
@@ -140,23 +135,12 @@ impl World {
     }
 
     pub(super) fn start(&mut self, id: i64, voters: &[i64]) {
-        let auth = Arc::new(AuthConfig::default());
-        let options = OpenOptions {
-            recovery: RecoveryOptions { is_ensemble_member: true, ..RecoveryOptions::default() },
-            is_member: true,
-            tree: TreeOptions { hash_seed: 1, ttl_encoding: TtlEncoding::None, digest: true },
-            history_txns: 500,
-            log_files: LogFiles::Exact,
-        };
         let now = self.clock();
         let machine = self.machine(id);
-        let (storage, state) = Storage::open(&machine.disk, &options, Arc::clone(&auth)).expect("a server that starts");
-        let seed = (id as u64) << 32 | u64::from(machine.boot);
-        let peer = QuorumPeer::new(
-            rules(id, voters, auth, seed),
-            RecoveredState { committed: machine.committed, ..state },
-            now,
-        );
+        let config = rules(id, voters, (id as u64) << 32 | u64::from(machine.boot));
+        let (storage, state, repair) =
+            Storage::start(&machine.disk, files_config(&config), LogFiles::Exact, now).expect("a server that starts");
+        let peer = QuorumPeer::new(config, state, now).with_repair_state(now, repair);
         let (quorum_port, connected, dialling) = Default::default();
         machine.process =
             Some(Process { peer, storage, quorum_port, role: (Mode::Looking, 0), connected, dialling, tick_at_ms: 0 });
@@ -168,7 +152,7 @@ impl World {
     pub(super) fn kill(&mut self, id: i64, is_silent: bool) {
         let machine = self.machine(id);
         let Some(process) = machine.process.take() else { return };
-        (machine.committed, machine.boot) = (process.peer.known_committed(), machine.boot + 1);
+        machine.boot += 1;
         for conn in 0..self.connections.len() {
             for end in (0..2).filter(|end| self.connections[conn][*end].id == id).collect::<Vec<_>>() {
                 self.connections[conn][end].is_open &= !is_silent;
@@ -185,8 +169,7 @@ impl World {
     }
 
     pub(super) fn lose_disk(&mut self, id: i64) {
-        let machine = self.machine(id);
-        (machine.disk, machine.committed) = (Rc::default(), Zxid::ZERO);
+        self.machine(id).disk = Rc::default();
     }
 
     /// A client of this server opens a session, and creates a znode. Returns whether it gets both responses.
@@ -351,6 +334,8 @@ impl World {
         while let Some(output) = self.running(id).peer.poll_output() {
             self.carry_out(id, output);
         }
+        let known = self.running(id).peer.known_committed();
+        self.note_committed(id, known);
         let (now_ms, boot) = (self.now_ms, self.machine(id).boot);
         let process = self.running(id);
         if let Some(at_ms) = process.peer.next_deadline().map(|at_ms| at_ms.as_millis().max(now_ms + 1))
@@ -419,6 +404,10 @@ impl World {
 impl Environment for World {
     type Node = i64;
 
+    fn now(&self, _: i64) -> Now {
+        self.clock()
+    }
+
     fn storage(&mut self, id: i64) -> &mut Storage {
         &mut self.running(id).storage
     }
@@ -436,7 +425,8 @@ impl Environment for World {
 
     fn plan(&mut self, id: i64, work: Work) {
         let boot = self.machine(id).boot;
-        self.schedule(self.now_ms, id, boot, Event::Work(work));
+        let wait_ms = if let Work::Record(Millis(wait_ms)) = work { wait_ms } else { 0 };
+        self.schedule(self.now_ms + wait_ms, id, boot, Event::Work(work));
     }
 
     fn before_output(&mut self, id: i64, output: &Output) {
@@ -485,14 +475,14 @@ impl Environment for World {
 }
 
 /// The settings of the sample configuration.
-fn rules(id: i64, voters: &[i64], auth: Arc<AuthConfig>, seed: u64) -> PeerConfig {
+fn rules(id: i64, voters: &[i64], seed: u64) -> PeerConfig {
     let servers = voters.iter().filter_map(|id| ServerSpec::parse(*id, "h:1:2"));
     let quorum = QuorumConfig { init_limit: 10, sync_limit: 5, ack_latency_every: 0, ..QuorumConfig::default() };
     PeerConfig {
         generated_secret: None,
         sid: Sid(id),
         settings: Arc::new(Config { tick_ms: 2000, standalone: false, quorum, ..Config::default() }),
-        auth,
+        auth: Arc::default(),
         epoch_txns_max: Some(u32::MAX - 1),
         metrics: Arc::default(),
         limits: PeerLimits::NONE,

@@ -6,8 +6,8 @@
 
 use std::io::{self, ErrorKind};
 
-use super::disk::{Dir, Disk};
-use super::epochs::{EpochError, EpochFile, read_epoch, write_epoch};
+use crate::database::storage::disk::{Dir, Disk};
+use crate::database::storage::epochs::{EpochError, EpochFile, read_epoch, write_epoch};
 
 /// Takes the place of the marker `initialize`, which the first start removes, until a start finds that the database is not empty.
 const INITIALIZED_FILE: &str = "initialized";

@@ -8,23 +8,25 @@ use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
-use zkd_core::database::storage::log_files::{LogFile, files_with_txns_from, list_logs};
-use zkd_core::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
-use zkd_core::database::storage::{Dir, Disk};
-use zkd_core::wire::ids::Zxid;
+
+use crate::database::storage::log_files::{LogFile, files_with_txns_from, list_logs};
+use crate::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
+use crate::database::storage::{Dir, Disk};
+use crate::wire::ids::Zxid;
 
 /// Logs by their first zxid. One that may be open has its [`Disk::identity`]: if a copy replaces it, later txns are not in the copy.
 type Logs = BTreeMap<Zxid, Option<u64>>;
 
+/// The files that a server knows to be needed.
 #[derive(Debug)]
-pub(crate) struct NeededFiles {
+pub struct NeededFiles {
     /// Its lock is held while the directories are listed, and while the server itself removes files that were needed.
     known: Mutex<FileSet>,
     /// The logs that have begun since the last check. The log thread must not wait for that check.
     new_logs: Mutex<Logs>,
     last_logged: AtomicI64,
     /// The file or directory that the last check has missed, and that is not replaced yet.
-    pub(crate) missing: Mutex<Option<String>>,
+    pub missing: Mutex<Option<String>>,
 }
 
 /// The newest snapshot, and the logs after it.
@@ -40,15 +42,16 @@ struct FileSet {
 
 /// A file that somebody else has removed, emptied or replaced.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct MissingFile {
-    pub(crate) name: String,
+pub struct MissingFile {
+    /// Its name.
+    pub name: String,
     /// The newest snapshot that is left.
-    pub(crate) snapshot: Option<Zxid>,
+    pub snapshot: Option<Zxid>,
 }
 
 impl NeededFiles {
     /// The files become known with the first check.
-    pub(crate) fn new(last_logged: Zxid) -> Self {
+    pub(super) fn new(last_logged: Zxid) -> Self {
         Self {
             known: Mutex::default(),
             new_logs: Mutex::default(),
@@ -58,7 +61,7 @@ impl NeededFiles {
     }
 
     /// The log has been written up to `last`. `new_file` is the first txn of a log that has begun.
-    pub(crate) fn note_logged(&self, disk: &dyn Disk, last: Zxid, new_file: Option<Zxid>) {
+    pub(super) fn note_logged(&self, disk: &dyn Disk, last: Zxid, new_file: Option<Zxid>) {
         self.last_logged.store(last.0, Relaxed);
         if let Some(first) = new_file {
             let identity = disk.identity(Dir::Logs, &LogFile::new(first).name).ok();
@@ -67,7 +70,7 @@ impl NeededFiles {
     }
 
     /// Runs `change`, in which the server may remove any of its files. The log thread must be stopped.
-    pub(crate) fn while_changing<T>(&self, disk: &dyn Disk, change: impl FnOnce() -> T) -> T {
+    pub(super) fn while_changing<T>(&self, disk: &dyn Disk, change: impl FnOnce() -> T) -> T {
         let mut known = self.known.lock();
         known.logs.append(&mut self.new_logs.lock());
         let was_missing = missing_logs(disk, &known.logs);
@@ -85,18 +88,18 @@ impl NeededFiles {
     }
 
     /// Returns a needed file that is gone, until a newer snapshot has made it unnecessary.
-    pub(crate) fn find_missing(&self, disk: &dyn Disk) -> io::Result<Option<MissingFile>> {
+    pub fn find_missing(&self, disk: &dyn Disk) -> io::Result<Option<MissingFile>> {
         self.update(disk, &mut self.known.lock())
     }
 
     /// Whether the newest log that [`Self::find_missing`] has known is still there.
-    pub(crate) fn has_newest_log(&self, disk: &dyn Disk) -> bool {
+    pub fn has_newest_log(&self, disk: &dyn Disk) -> bool {
         let known = self.known.lock();
         known.logs.last_key_value().is_some_and(|(first, identity)| is_intact(disk, &LogFile::new(*first), *identity))
     }
 
     /// A start stumbles over an emptied log that was written on, even if it needs none of its txns.
-    pub(crate) fn remove_emptied_logs(&self, disk: &dyn Disk) {
+    pub fn remove_emptied_logs(&self, disk: &dyn Disk) {
         let mut known = self.known.lock();
         for log in std::mem::take(&mut known.emptied).into_iter().map(LogFile::new) {
             if !is_intact(disk, &log, None) {
@@ -183,7 +186,7 @@ fn passes(check: io::Result<bool>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use zkd_core::database::storage::MemoryDisk;
+    use crate::database::storage::MemoryDisk;
 
     use super::*;
 

@@ -4,7 +4,7 @@
 
 use std::io::{self, ErrorKind};
 
-use super::disk::{Dir, Disk};
+use crate::database::storage::disk::{Dir, Disk, write_text};
 
 /// The file that exists while the tree is suspect.
 pub const MISMATCH_FILE: &str = "digestMismatch";
@@ -15,10 +15,7 @@ const MISMATCH_TEXT: &str = "A start has loaded a tree that does not match the d
                              To go on with that tree, create the file acceptTree in this directory.\n";
 
 /// Whether the tree that a start has loaded is suspect. `fails_digests` is what this start has found.
-///
-/// # Errors
-/// Disk errors.
-pub fn check_at_start(disk: &dyn Disk, fails_digests: bool) -> io::Result<bool> {
+pub(super) fn check_at_start(disk: &dyn Disk, fails_digests: bool) -> io::Result<bool> {
     let is_suspect = is_suspect(disk, fails_digests)?;
     take_answer(disk)?;
     // The disk may be full. A running server tries again.
@@ -26,7 +23,7 @@ pub fn check_at_start(disk: &dyn Disk, fails_digests: bool) -> io::Result<bool> 
     Ok(is_suspect)
 }
 
-/// What [`check_at_start`] would return, without changing a file.
+/// Whether a start would find the tree suspect, without changing a file.
 ///
 /// # Errors
 /// Disk errors.
@@ -43,11 +40,20 @@ pub fn is_accepted(disk: &dyn Disk) -> io::Result<bool> {
     exists(disk, ACCEPT_FILE)
 }
 
-/// Whether the operator has accepted the tree. If so, both files are removed.
+/// A running server calls this every second. Returns whether the operator has accepted the tree. Until then, the file of a suspect
+/// tree is written again if it is removed.
 ///
 /// # Errors
 /// Disk errors.
-pub fn take_answer(disk: &dyn Disk) -> io::Result<bool> {
+pub fn follow(disk: &dyn Disk, is_suspect: bool) -> io::Result<bool> {
+    if take_answer(disk)? {
+        return Ok(is_suspect);
+    }
+    record(disk, is_suspect).map(|()| false)
+}
+
+/// Whether the operator has accepted the tree. If so, both files are removed.
+fn take_answer(disk: &dyn Disk) -> io::Result<bool> {
     if !is_accepted(disk)? {
         return Ok(false);
     }
@@ -58,17 +64,12 @@ pub fn take_answer(disk: &dyn Disk) -> io::Result<bool> {
 }
 
 /// Makes the files say whether the tree is suspect.
-///
-/// # Errors
-/// Disk errors.
-pub fn record(disk: &dyn Disk, is_suspect: bool) -> io::Result<()> {
+pub(super) fn record(disk: &dyn Disk, is_suspect: bool) -> io::Result<()> {
     if exists(disk, MISMATCH_FILE)? == is_suspect {
         return Ok(());
     }
     if is_suspect {
-        return disk
-            .replace(Dir::Snapshots, MISMATCH_FILE, &mut |out| out.write_all(MISMATCH_TEXT.as_bytes()))
-            .map(drop);
+        return write_text(disk, MISMATCH_FILE, MISMATCH_TEXT);
     }
     match disk.remove(Dir::Snapshots, MISMATCH_FILE) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),

@@ -2,25 +2,24 @@
 
 use super::*;
 use crate::config::Compression;
-use crate::database::storage::MemoryDisk;
-use crate::database::storage::epochs::open_epochs;
 use crate::database::storage::flushed_zxid::{FLUSHED_FILE, create_flushed, write_flushed};
 use crate::database::storage::last_logged::{LAST_LOGGED_FILE, write_last_logged};
 use crate::database::storage::log_range::read_txns_between;
 use crate::database::storage::read_until::{each_txn, read_until};
-use crate::database::storage::repair::{RepairCause, RepairHistory, recover_or_repair};
-use crate::database::storage::retention::purge_before;
-use crate::database::storage::scrub::find_damage;
-use crate::database::storage::snapshot_body::{put_count, put_terminator, put_znode};
-use crate::database::storage::snapshot_files::write_snapshot;
-use crate::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot};
-use crate::database::storage::txn_log::{RECORD_OVERHEAD, put_header, put_record};
+use crate::database::storage::repair::{RepairCause, RepairHistory};
+use crate::database::storage::snapshot::Trailer;
+use crate::database::storage::snapshot_body::{SnapshotSink, put_count, put_terminator, put_znode};
+use crate::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
+use crate::database::storage::txn_log::{LogError, LogFault, RECORD_OVERHEAD, put_header, put_record};
 use crate::database::storage::txns_after::{KnownHistory, TxnsAfter, find_txns_after};
 use crate::database::tree::StoredStat;
+use crate::files::retention::purge_before;
+use crate::files::scrub::find_damage;
+use crate::files::truncate::{carry_out, plan_cleanup_after_snapshot};
 use crate::time::WallTime;
 use crate::wire::ids::SessionId;
 use crate::wire::proto::{AclBytes, ErrorCode, OpCode};
-use crate::wire::txn::{SetDataTxn, Txn, TxnHeader};
+use crate::wire::txn::{LogEntry, SetDataTxn, Txn, TxnHeader};
 
 /// Records the calls.
 #[derive(Default)]

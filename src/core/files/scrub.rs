@@ -2,13 +2,15 @@
 
 use std::io::{self, Read};
 
-use super::damage::{is_log_damage, is_media_error};
-use super::disk::{Dir, Disk};
-use super::epochs::{EpochError, EpochFile, Epochs, read_epoch};
-use super::log_files::{LogWalk, files_to_replay};
-use super::snapshot::{CHECKSUM_LENGTH, FILE_END};
-use super::snapshot_files::{SnapshotFile, list_snapshots};
-use super::txn_log::{LogError, LogFault};
+use crate::database::storage::damage::{is_log_damage, is_media_error};
+use crate::database::storage::disk::{Dir, Disk};
+use crate::database::storage::epochs::{EpochError, EpochFile, read_epoch};
+use crate::database::storage::log_files::{LogWalk, files_to_replay};
+use crate::database::storage::snapshot::{CHECKSUM_LENGTH, FILE_END};
+use crate::database::storage::snapshot_files::{SnapshotFile, list_snapshots};
+use crate::database::storage::txn_log::{LogError, LogFault};
+use crate::replication::peer::MemberFiles;
+use crate::replication::zab::EnsembleRecord;
 use crate::wire::ids::Zxid;
 
 /// Bytes of a snapshot that are read at once.
@@ -84,14 +86,15 @@ fn find_log_damage(
     Ok(None)
 }
 
-/// Whether the epoch files contain these epochs.
+/// Whether the epoch files and `ensembleRecord` have this content.
 ///
 /// # Errors
 /// Disk errors.
-pub fn has_epochs(disk: &dyn Disk, epochs: Epochs) -> io::Result<bool> {
+pub fn has_member_files(disk: &dyn Disk, MemberFiles { epochs, record }: &MemberFiles) -> io::Result<bool> {
     let has = |file, epoch| match read_epoch(disk, file) {
         Err(EpochError::Io { source, .. }) if !is_media_error(&source) => Err(source),
         read => Ok(read.is_ok_and(|read| read == Some(epoch))),
     };
-    Ok(has(EpochFile::Current, epochs.current)? && has(EpochFile::Accepted, epochs.accepted)?)
+    let has_epochs = has(EpochFile::Current, epochs.current)? && has(EpochFile::Accepted, epochs.accepted)?;
+    Ok(has_epochs && EnsembleRecord::load(disk)?.as_ref() == Ok(record))
 }

@@ -6,16 +6,14 @@ use std::io;
 use tracing::warn;
 
 use crate::database::storage::log_files::{LogFile, list_logs};
-use crate::database::storage::retention::{Purge, purge, purge_before};
 use crate::database::storage::snapshot::read_snapshot;
-use crate::database::storage::snapshot_body::SnapshotSink;
+use crate::database::storage::snapshot_body::Discard;
 use crate::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
 use crate::database::storage::{Dir, Disk};
-use crate::database::tree::StoredStat;
+use crate::files::retention::{Purge, purge, purge_before};
 use crate::replication::peer::LogProgress;
 use crate::time::{Instant, Millis};
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::proto::AclBytes;
+use crate::wire::ids::Zxid;
 
 /// Retention is not given up to free less than this many bytes.
 const GAIN_BYTES_MIN: u64 = 1 << 20;
@@ -165,17 +163,5 @@ impl DataFiles {
 
 fn is_intact(disk: &dyn Disk, file: &SnapshotFile) -> bool {
     let source = disk.open(Dir::Snapshots, &file.name, 0);
-    source.is_ok_and(|source| read_snapshot(source, file.compression, &file.name, &mut ChecksumsOnly).is_ok())
-}
-
-struct ChecksumsOnly;
-
-impl SnapshotSink for ChecksumsOnly {
-    fn session(&mut self, _: SessionId, _: i32) {}
-
-    fn acl(&mut self, _: i64, _: AclBytes<'_>) {}
-
-    fn znode(&mut self, _: &str, _: Option<&[u8]>, _: i64, _: &StoredStat) -> Result<(), String> {
-        Ok(())
-    }
+    source.is_ok_and(|source| read_snapshot(source, file.compression, &file.name, &mut Discard).is_ok())
 }

@@ -1,8 +1,8 @@
 //! Decides which files the purge task deletes (storage.md 8). The caller deletes them.
 
-use super::disk::{Dir, Disk};
-use super::log_files::{LogFile, files_with_txns_from};
-use super::snapshot_files::SnapshotFile;
+use crate::database::storage::disk::{Dir, Disk};
+use crate::database::storage::log_files::{LogFile, files_with_txns_from};
+use crate::database::storage::snapshot_files::SnapshotFile;
 use crate::wire::ids::Zxid;
 
 /// At least this many snapshots are kept, whatever the setting says.

@@ -7,16 +7,14 @@
 
 use std::io;
 
-use super::disk::{Dir, Disk};
-use super::last_logged::remove_last_logged;
-use super::log_files::{LogWalk, files_to_replay, list_logs};
-use super::snapshot::{Trailer, read_snapshot};
-use super::snapshot_body::SnapshotSink;
-use super::snapshot_files::{SnapshotFile, list_snapshots};
-use super::txn_log::{HEADER_LENGTH, LogError, LogFault};
-use crate::database::tree::StoredStat;
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::proto::AclBytes;
+use crate::database::storage::disk::{Dir, Disk};
+use crate::database::storage::last_logged::remove_last_logged;
+use crate::database::storage::log_files::{LogWalk, files_to_replay, list_logs};
+use crate::database::storage::snapshot::{Trailer, read_snapshot};
+use crate::database::storage::snapshot_body::Discard;
+use crate::database::storage::snapshot_files::{SnapshotFile, list_snapshots};
+use crate::database::storage::txn_log::{HEADER_LENGTH, LogError, LogFault};
+use crate::wire::ids::Zxid;
 
 /// The changes on disk for a TRUNC, in this order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -191,17 +189,4 @@ fn find_end(disk: &dyn Disk, base: Zxid, target: Zxid, body_bytes_max: usize) ->
         return Ok(None);
     }
     Ok(Some(end))
-}
-
-/// Discards all content: the snapshot is read only for its checksums and its trailer.
-pub(super) struct Discard;
-
-impl SnapshotSink for Discard {
-    fn session(&mut self, _: SessionId, _: i32) {}
-
-    fn acl(&mut self, _: i64, _: AclBytes<'_>) {}
-
-    fn znode(&mut self, _: &str, _: Option<&[u8]>, _: i64, _: &StoredStat) -> Result<(), String> {
-        Ok(())
-    }
 }

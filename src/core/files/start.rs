@@ -1,0 +1,226 @@
+//! What a start does with the files that it finds.
+
+use std::io;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use tracing::{error, info, warn};
+
+use super::committed_zxid::read_committed;
+use super::load::{recover_or_repair, remove_initialize_marker};
+use super::needed_files::NeededFiles;
+use super::progress::Progress;
+use super::replacement::settle_earlier_replacement;
+use super::{FilesConfig, ServerDisk, ServerFiles, SharedDisk, suspect_tree};
+use crate::database::storage::disk::is_unfinished_file;
+use crate::database::storage::epochs::{EpochError, Epochs, is_epoch_of_restore, open_epochs, standalone_epochs};
+use crate::database::storage::flushed_zxid::create_flushed;
+use crate::database::storage::misnamed_files::{describe, misnamed_files};
+use crate::database::storage::recovery::{DatabaseOrigin, RecoveryError};
+use crate::database::storage::repair::{RepairCause, RepairHistory};
+use crate::database::storage::{Dir, Disk};
+use crate::replication::peer::{RecoveredState, RepairState};
+use crate::replication::zab::EnsembleRecord;
+use crate::shell_word::quoted;
+use crate::time::WallTime;
+use crate::wire::ids::{Epoch, Zxid};
+
+/// How many files with a wrong name are logged at most.
+const MISNAMED_FILES_MAX: usize = 10;
+/// Larger snapshots with a wrong name are not read at start, in bytes. Smaller ones take a few tenths of a second.
+const MISNAMED_BYTES_MAX: u64 = 64 << 20;
+
+/// What a server begins with.
+#[derive(Debug)]
+pub struct Started<D> {
+    /// Its files.
+    pub files: ServerFiles<D>,
+    /// What its peer has to know of them.
+    pub state: RecoveredState,
+    /// Whether the peer has to repair them.
+    pub repair: RepairState,
+    /// How many damaged files were found.
+    pub damaged_files: usize,
+}
+
+/// Why a server must not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// What an earlier process has left unfinished cannot be cleared away.
+    #[error("{0}")]
+    Unfinished(io::Error),
+    /// The database cannot be loaded.
+    #[error(transparent)]
+    Recovery(#[from] RecoveryError),
+    /// The epoch files cannot be used.
+    #[error(transparent)]
+    Epochs(#[from] EpochError),
+    /// The first snapshot cannot be written, or a small file cannot be used.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl<D: SharedDisk> ServerFiles<D> {
+    /// Recovers the database from its snapshots and logs. If there was no snapshot, it writes one at once. `after_snapshot` is called
+    /// when a snapshot has been read, and the log comes next.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub fn start(
+        shared_disk: D,
+        config: FilesConfig,
+        wall: WallTime,
+        after_snapshot: impl Fn() + Send + 'static,
+    ) -> Result<Started<D>, StartError> {
+        let disk = &*shared_disk;
+        settle_earlier_replacement(disk)
+            .and_then(|()| remove_unfinished_files(disk))
+            .map_err(StartError::Unfinished)?;
+        warn_of_misnamed_files(disk);
+        let repairs = RepairHistory::load(disk)?;
+        let mut loader = config.loader();
+        loader.after_snapshot = Some(Box::new(after_snapshot));
+        let may_repair = may_repair(&config, &repairs, wall);
+        let (recovered, damage) = recover_or_repair(disk, &config.recovery, may_repair, &mut loader)?;
+        for note in &recovered.notes {
+            if note.is_warning() { warn!("{note}") } else { info!("{note}") }
+        }
+        // This comes before any snapshot, which would hide the mismatch.
+        let is_tree_suspect = check_tree(disk, loader.fails_digests())?;
+        let (database, history) = loader.finish(Arc::clone(&config.auth));
+        let database = Arc::new(RwLock::new(database));
+        let last = recovered.last_zxid;
+        let needed = NeededFiles::new(last);
+        let files = Self { disk: shared_disk, config, database, needed, progress: Progress::default() };
+        let disk = &*files.disk;
+
+        if matches!(recovered.origin, DatabaseOrigin::New | DatabaseOrigin::TrustedLogs) {
+            files.write_unchanging(last).map_err(|error| error.cause)?;
+            remove_initialize_marker(disk)?;
+        }
+        let epochs = if let Some(damage) = &damage {
+            damage.epochs
+        } else {
+            files.note_durable(last);
+            files.write_last_logged();
+            // If this fails, the next start may take an interrupted write for damage, which loses nothing.
+            let _best_effort = create_flushed(disk);
+            if files.config.is_member() { open_epochs(disk, last)? } else { standalone_epochs(disk, last) }
+        };
+        let committed = load_committed(disk, epochs.accepted)?;
+        // A zxid that damage has raised must not keep the file from being written.
+        files.note_committed(committed.min(last));
+        let record = load_record(disk)?;
+        if !files.config.is_member() {
+            warn_of_member_data(epochs, last, record.as_ref());
+        }
+
+        let skipped = recovered.notes.iter().filter(|note| note.is_damage()).count();
+        let damaged_files = skipped + usize::from(damage.is_some()) + usize::from(record.is_none());
+        let state = RecoveredState {
+            database: Arc::clone(&files.database),
+            history,
+            durable: recovered.durable,
+            replayed_txns: recovered.replayed,
+            epochs,
+            committed,
+            record,
+        };
+        let is_enabled = files.config.settings.self_repair;
+        let repair = RepairState { is_enabled, history: repairs, damage, committed, is_tree_suspect };
+        Ok(Started { files, state, repair, damaged_files })
+    }
+}
+
+/// Removes unfinished snapshots and logs.
+///
+/// # Errors
+/// Disk errors, with the path.
+pub fn remove_unfinished_files(disk: &impl ServerDisk) -> io::Result<()> {
+    for dir in [Dir::Snapshots, Dir::Logs] {
+        let unusable =
+            |name: &str, error| io::Error::other(format!("cannot use {}: {error}", disk.describe(dir, name)));
+        let names = disk.names(dir).map_err(|error| unusable("", error))?;
+        for name in names.iter().filter(|name| is_unfinished_file(name)) {
+            info!("removing {}, which was never finished", disk.describe(dir, name));
+            disk.remove(dir, name).map_err(|error| unusable(name, error))?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether a server with damaged files may wait for a leader's database: only if the others can elect a leader without it.
+fn may_repair(config: &FilesConfig, repairs: &RepairHistory, wall: WallTime) -> bool {
+    if !config.is_member() || !config.settings.self_repair {
+        return false;
+    }
+    if !repairs.allows(RepairCause::Files, wall) {
+        warn!(
+            in_last_day = repairs.in_last_day(wall),
+            "this server has repaired itself too often, and does not do so again for now; check its disk. To lift the limit, \
+             remove the file repairHistory from the version-2 directory of dataDir"
+        );
+        return false;
+    }
+    config.is_dispensable
+}
+
+/// Returns whether the tree is suspect.
+fn check_tree(disk: &impl ServerDisk, fails_digests: bool) -> io::Result<bool> {
+    let is_suspect = suspect_tree::check_at_start(disk, fails_digests)?;
+    if is_suspect {
+        error!(
+            "this tree failed its digest check at startup: it can be wrong, or the tree of the leader that wrote the digests. \
+             Discard nothing before you have followed \"Digest mismatch\" in the troubleshooting guide. If this tree turns out to \
+             be right, accept it with: touch {}",
+            quoted(&disk.describe(Dir::Snapshots, suspect_tree::ACCEPT_FILE))
+        );
+    }
+    Ok(is_suspect)
+}
+
+/// A damaged zxid is ignored, because it is only a lower bound. One from a later epoch than `accepted` counts as damaged.
+fn load_committed(disk: &dyn Disk, accepted: Epoch) -> io::Result<Zxid> {
+    let possible_epochs = 0..=accepted.max(0);
+    let committed = read_committed(disk)?.filter(|zxid| possible_epochs.contains(&zxid.epoch()));
+    if committed.is_none() {
+        warn!("committedZxid in the version-2 directory of dataDir is damaged, and is ignored");
+    }
+    Ok(committed.unwrap_or_default())
+}
+
+/// A damaged record is returned as `None`: it may have named voters without which this server must not form a quorum.
+fn load_record(disk: &dyn Disk) -> io::Result<Option<EnsembleRecord>> {
+    let record = EnsembleRecord::load(disk)?;
+    if let Err(why) = &record {
+        warn!(
+            why,
+            "ensembleRecord in the version-2 directory of dataDir is damaged: in an ensemble this server does not vote \
+             until a leader has sent it the database"
+        );
+    }
+    Ok(record.ok())
+}
+
+/// Warns if a standalone server starts on data that a member of an ensemble has used last. That may be intended, with a copy.
+fn warn_of_member_data(epochs: Epochs, last: Zxid, record: Option<&EnsembleRecord>) {
+    let has_diverged = record.is_some_and(|record| {
+        let is_latest_epoch = record.epochs.starts().last().is_some_and(|start| start.epoch == last.epoch());
+        is_latest_epoch && record.epochs.is_standalone(last.epoch())
+    });
+    if epochs.current > 0 && !is_epoch_of_restore(epochs.current) && !has_diverged {
+        warn!(
+            epoch = epochs.current,
+            "this standalone server has the data of a member of an ensemble. If both it and that ensemble accept \
+             writes, their histories diverge. If it should be a member, stop it and add the server.N entries"
+        );
+    }
+}
+
+/// Warns of snapshots and logs that the server ignores: somebody has put them there, and expects that they are used.
+fn warn_of_misnamed_files(disk: &dyn Disk) {
+    // A directory that cannot be listed is an error of the recovery, which comes next.
+    for file in misnamed_files(disk).unwrap_or_default().iter().take(MISNAMED_FILES_MAX) {
+        warn!("{}", describe(file, disk, MISNAMED_BYTES_MAX));
+    }
+}
