@@ -37,7 +37,9 @@ impl Existing {
         let epoch = zxids.iter().copied().chain(logged).map(Zxid::epoch).chain(epochs.into_iter().flatten()).max();
         let epoch = epoch.unwrap_or_default().max(0);
         let epoch_start = Zxid::new(epoch, 0);
-        let is_unused = is_epoch_of_restore(epoch) && zxids == [epoch_start] && logged <= Some(epoch_start);
+        // A restore that was interrupted may have left the old logs in a separate `dataLogDir`.
+        let is_unused =
+            is_epoch_of_restore(epoch) && zxids.iter().max() == Some(&epoch_start) && logged <= Some(epoch_start);
         let unused_restore = if is_unused && let Ok(epochs) = read_epochs(disk) {
             epochs.starts().last().map(|start| start.after)
         } else {
@@ -70,4 +72,25 @@ pub fn plan_restore(
     let members = configured.or_else(|| members_in(database));
     let members = members.map(|members| Ensemble::new(0, members.servers().map(|(_, server)| server.clone())));
     Some(NewDatabase { members, ..NewDatabase::after_epoch(seen)? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::storage::{Dir, MemoryDisk};
+    use crate::replication::zab::{EnsembleRecord, EpochStart};
+
+    #[test]
+    fn a_repeated_restore_chooses_the_same_epoch_beside_old_logs_but_not_after_a_txn() {
+        let disk = MemoryDisk::new();
+        let last = Zxid::new(1, 7);
+        let mut record = EnsembleRecord::default();
+        record.epochs.begin(EpochStart { epoch: 0x2_0000, after: last, mark: 0 });
+        record.save(&disk).expect("writes");
+        disk.put(Dir::Snapshots, "snapshot.2000000000000", "");
+        for (log, seen) in [("log.100000001", 0), ("log.2000000000001", 0x2_0000)] {
+            disk.put(Dir::Logs, log, "");
+            assert_eq!(Existing::of(&disk).expect("reads").epoch_seen_before(last), seen);
+        }
+    }
 }
