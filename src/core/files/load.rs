@@ -187,7 +187,8 @@ fn without_snapshot(disk: &dyn Disk, options: &RecoveryOptions, marker: bool) ->
         Some(_) if options.trust_empty_snapshot => Ok(DatabaseOrigin::TrustedLogs),
         Some(log) => Err(RecoveryError::LogWithoutSnapshot { log: log.name }),
         None if marker || options.autocreate => Ok(DatabaseOrigin::New),
-        None => Ok(DatabaseOrigin::Lost),
+        None if options.is_ensemble_member => Ok(DatabaseOrigin::Lost),
+        None => Err(RecoveryError::NoDatabase),
     }
 }
 

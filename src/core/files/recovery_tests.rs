@@ -125,7 +125,8 @@ fn an_empty_directory_is_new_or_lost() {
     assert_eq!((recovered.origin, recovered.last_zxid, told.resets), (DatabaseOrigin::New, Zxid::ZERO, 1));
 
     let careful = RecoveryOptions { autocreate: false, ..RecoveryOptions::default() };
-    let recovered = run(&MemoryDisk::new(), careful).1.expect("lost");
+    assert!(matches!(run(&MemoryDisk::new(), careful).1, Err(RecoveryError::NoDatabase)), "no leader can send it");
+    let recovered = run(&MemoryDisk::new(), RecoveryOptions { autocreate: false, ..member() }).1.expect("lost");
     assert_eq!((recovered.origin, recovered.last_zxid), (DatabaseOrigin::Lost, Zxid(-1)));
     assert!(matches!(recovered.notes[..], [RecoveryNote::NotVoting]));
 }

@@ -3,15 +3,16 @@
 
 use std::io;
 
-use super::{ServerDisk, VERSION_DIR};
+use super::{ServerDisk, StartError, VERSION_DIR};
 use crate::database::storage::Dir;
+use crate::database::storage::recovery::RecoveryError;
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::shell_word::quoted;
 
 /// The new database is written here, inside `dataDir`.
 pub const STAGING_DIR: &str = "version-2.new";
-/// The old database has this suffix while a file system that cannot exchange directories swaps them by three renames.
-const SWAP_SUFFIX: &str = ".swap";
+/// The directory that is exchanged with the server's has this suffix, because it may hold either database.
+const UNFINISHED: &str = ".unfinished";
 
 /// A new database for a stopped server. If this is dropped before [`finish`](Self::finish), nothing changes.
 #[derive(Debug)]
@@ -26,7 +27,7 @@ impl<'d, D: ServerDisk> Replacement<'d, D> {
     /// # Errors
     /// Disk errors, and an earlier replacement that was interrupted between two renames.
     pub fn begin(old: &'d D) -> io::Result<Self> {
-        settle_earlier_replacement(old)?;
+        settle_earlier_replacement(old).map_err(io::Error::other)?;
         remove_all(old, Dir::DataRoot, STAGING_DIR)?;
         Ok(Self { old, new: old.subdirectory(Dir::DataRoot, STAGING_DIR)? })
     }
@@ -49,14 +50,25 @@ impl<'d, D: ServerDisk> Replacement<'d, D> {
             kept.push('+');
         }
         // The old files never pass through the staging directory, which is removed after an error.
-        // The new database takes the name that the old files will have, and then the two directories are swapped.
-        rename(disk, Dir::DataRoot, STAGING_DIR, &kept)?;
-        exchange(disk, &kept)?;
+        let unfinished = format!("{kept}{UNFINISHED}");
+        rename(disk, Dir::DataRoot, STAGING_DIR, &unfinished)?;
+        if disk.exchange(Dir::DataRoot, VERSION_DIR, &unfinished).is_ok() {
+            disk.sync_dir(Dir::DataRoot)?;
+            rename(disk, Dir::DataRoot, &unfinished, &kept)?;
+        } else {
+            // Only between these two steps do both names exist.
+            rename(disk, Dir::DataRoot, VERSION_DIR, &kept)?;
+            rename(disk, Dir::DataRoot, &unfinished, VERSION_DIR)?;
+        }
         let mut roots = vec![Dir::DataRoot];
         // The old logs end before the new snapshot, so they do no harm until they are moved as well.
         if !disk.has_one_directory()? {
-            rename(disk, Dir::LogRoot, VERSION_DIR, &kept)?;
-            disk.subdirectory(Dir::LogRoot, VERSION_DIR)?;
+            let moved = rename(disk, Dir::LogRoot, VERSION_DIR, &kept)
+                .and_then(|()| disk.subdirectory(Dir::LogRoot, VERSION_DIR));
+            let logs = disk.describe(Dir::LogRoot, VERSION_DIR);
+            moved.map_err(|error| {
+                io::Error::other(format!("it is in place, but the old logs cannot be moved out of {logs}: {error}"))
+            })?;
             roots.push(Dir::LogRoot);
         }
         // Only an empty directory is removed, so those with files stay.
@@ -71,45 +83,38 @@ impl<D: ServerDisk> Drop for Replacement<'_, D> {
     }
 }
 
-/// Makes sure that no power cut undoes a replacement whose command was killed.
-///
-/// # Errors
-/// Disk errors, and a swap that has moved the old database away but has not put the new one in its place.
-pub(super) fn settle_earlier_replacement(disk: &impl ServerDisk) -> io::Result<()> {
-    let names = disk.names(Dir::DataRoot)?;
+/// Makes sure that no power cut undoes a replacement whose command was killed, and that the database is in its place.
+pub(super) fn settle_earlier_replacement(disk: &impl ServerDisk) -> Result<(), StartError> {
+    let names = disk.names(Dir::DataRoot).map_err(RecoveryError::Io)?;
     let has_replacement = names.iter().any(|name| name != VERSION_DIR && name.starts_with(VERSION_DIR));
     if !has_replacement {
         return Ok(());
     }
-    let is_interrupted = |old: &&String| old.strip_suffix(SWAP_SUFFIX).is_some_and(|new| names.contains(&new.into()));
-    if let Some(old) = names.iter().find(is_interrupted)
-        && list_snapshots(disk)?.is_empty()
-    {
-        let old = quoted(&disk.describe(Dir::DataRoot, old));
-        let current = quoted(&disk.describe(Dir::DataRoot, VERSION_DIR));
-        return Err(io::Error::other(format!(
-            "zkd restore or zkd recover was interrupted while it exchanged two directories, so the database is not in its \
-             place; put the old one back with `rmdir {current} && mv {old} {current}`, and run that command again"
-        )));
+    if list_snapshots(disk).map_err(RecoveryError::Io)?.is_empty() {
+        refuse_interrupted_swap(&names, |name| disk.describe(Dir::DataRoot, name)).map_err(StartError::Unfinished)?;
     }
-    disk.sync_dir(Dir::DataRoot)?;
-    disk.sync_dir(Dir::LogRoot)
+    let flushed = disk.sync_dir(Dir::DataRoot).and_then(|()| disk.sync_dir(Dir::LogRoot));
+    Ok(flushed.map_err(RecoveryError::Io)?)
+}
+
+/// Explains why a `dataDir` with these `names` has no database, if a replacement is the cause.
+///
+/// # Errors
+/// If it has moved the old database away, but has not put the new one in its place.
+pub fn refuse_interrupted_swap(names: &[String], path_of: impl Fn(&str) -> String) -> io::Result<()> {
+    let is_interrupted = |old: &&String| old.starts_with(VERSION_DIR) && names.contains(&format!("{old}{UNFINISHED}"));
+    let Some(old) = names.iter().find(is_interrupted) else { return Ok(()) };
+    Err(io::Error::other(format!(
+        "zkd restore or zkd recover was interrupted while it exchanged two directories, so the database is not in its place; put \
+         the old one back with `mv -T {} {}`, and run that command again",
+        quoted(&path_of(old)),
+        quoted(&path_of(VERSION_DIR))
+    )))
 }
 
 fn rename(disk: &impl ServerDisk, root: Dir, from: &str, to: &str) -> io::Result<()> {
     disk.rename(root, from, to)?;
     disk.sync_dir(root)
-}
-
-/// Swaps the directory `new` with the server's, atomically if the file system supports it.
-fn exchange(disk: &impl ServerDisk, new: &str) -> io::Result<()> {
-    if disk.exchange(Dir::DataRoot, VERSION_DIR, new).is_ok() {
-        return disk.sync_dir(Dir::DataRoot);
-    }
-    let old = format!("{new}{SWAP_SUFFIX}");
-    rename(disk, Dir::DataRoot, VERSION_DIR, &old)?;
-    rename(disk, Dir::DataRoot, new, VERSION_DIR)?;
-    rename(disk, Dir::DataRoot, &old, new)
 }
 
 /// Removes a file, or a directory with all that is in it. It follows no link.

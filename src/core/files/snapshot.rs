@@ -34,7 +34,8 @@ impl<D: SharedDisk> ServerFiles<D> {
             write_tree(&mut out, &mut |step| Ok(walk(step)))?;
             out.finish(&trailer).map(drop)
         };
-        let written = if start.blocks_txns {
+        // The empty database of a first start is not worth large buffers.
+        let written = if start.blocks_txns && start.zxid > Zxid::ZERO {
             self.disk.replace_urgently(&file.name, &mut fill)
         } else {
             self.disk.replace(Dir::Snapshots, &file.name, &mut fill)

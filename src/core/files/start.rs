@@ -73,9 +73,8 @@ impl<D: SharedDisk> ServerFiles<D> {
         after_snapshot: impl Fn() + Send + 'static,
     ) -> Result<Started<D>, StartError> {
         let disk = &*shared_disk;
-        settle_earlier_replacement(disk)
-            .and_then(|()| remove_unfinished_files(disk))
-            .map_err(StartError::Unfinished)?;
+        settle_earlier_replacement(disk)?;
+        remove_unfinished_files(disk).map_err(StartError::Unfinished)?;
         warn_of_misnamed_files(disk);
         let repairs = RepairHistory::load(disk)?;
         let mut loader = config.loader();

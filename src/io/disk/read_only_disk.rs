@@ -13,7 +13,7 @@ use zkd_core::database::storage::{Dir, Disk};
 
 use super::VERSION_DIR;
 use super::live_log::{LiveLog, WrittenEnd};
-use super::real_disk::{Directories, OpenError, is_same, names, refuse_mixed_up};
+use super::real_disk::{Directories, OpenError, explain_missing_database, is_same, names, refuse_mixed_up};
 
 /// Data directories that are only read.
 #[derive(Debug)]
@@ -32,6 +32,7 @@ impl ReadOnlyDisk {
     /// # Errors
     /// If one of them is missing, or has the files of the other one.
     pub fn open(directories: &Directories) -> Result<Self, OpenError> {
+        explain_missing_database(&directories.data_dir)?;
         Self::with_files_in(directories.data_dir.join(VERSION_DIR), directories.data_log_dir.join(VERSION_DIR))
     }
 

@@ -10,6 +10,7 @@ use rustix::fs::OFlags;
 use zkd_core::database::storage::log_files::LogFile;
 use zkd_core::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
 use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::files::replacement::refuse_interrupted_swap;
 use zkd_core::files::{DiskSpace, ServerDisk, VERSION_DIR, remove_unfinished_files};
 
 use super::atomic_file::{NewFile, replace};
@@ -104,6 +105,9 @@ impl RealDisk {
     pub fn lock(directories: &Directories) -> Result<Self, OpenError> {
         let [snapshot_path, log_path] =
             [&directories.data_dir, &directories.data_log_dir].map(|root| root.join(VERSION_DIR));
+        if !directories.autocreate {
+            explain_missing_database(&directories.data_dir)?;
+        }
         for path in [&snapshot_path, &log_path] {
             ensure(path, directories.autocreate)?;
         }
@@ -343,6 +347,16 @@ impl ServerDisk for RealDisk {
     fn replace_urgently(&self, name: &str, fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<u64> {
         self.replace_snapshot(name, PieceSize::Large, fill)
     }
+}
+
+/// Fails if an interrupted restore is the reason why `dataDir` has no database. That is a better message than any that follows.
+pub(super) fn explain_missing_database(data_dir: &Path) -> Result<(), OpenError> {
+    let files = names(&data_dir.join(VERSION_DIR)).unwrap_or_default();
+    if files.iter().any(|name| SnapshotFile::parse(name).is_some()) {
+        return Ok(());
+    }
+    let path_of = |name: &str| data_dir.join(name).display().to_string();
+    refuse_interrupted_swap(&names(data_dir).unwrap_or_default(), path_of).map_err(OpenError::Unfinished)
 }
 
 fn ensure(dir: &Path, autocreate: bool) -> Result<(), OpenError> {

@@ -11,7 +11,7 @@ use zkd_core::files::{FilesConfig, ServerFiles, StartError, Started};
 use zkd_core::replication::peer::Output;
 use zkd_core::time::WallTime;
 
-use super::{Directories, RealDisk};
+use super::{Directories, OpenError, ReadOnlyDisk, RealDisk};
 
 fn names(dir: &Path) -> Vec<String> {
     let mut names = super::real_disk::names(dir).expect("there");
@@ -59,11 +59,16 @@ fn a_replacement_keeps_the_old_files_and_an_unfinished_one_changes_nothing() {
 #[test]
 fn a_start_refuses_only_a_swap_that_has_left_no_database_in_place() {
     let root = tempfile::tempdir().expect("a directory");
-    let [old, new] = ["version-2.before.swap", "version-2.before"].map(|name| root.path().join("data").join(name));
+    let [old, new] =
+        ["version-2.before", "version-2.before.unfinished"].map(|name| root.path().join("data").join(name));
     fs::create_dir_all(&old).and_then(|()| fs::create_dir(&new)).expect("creates");
+    let data_dir = root.path().join("data");
+    let directories = Directories { data_dir: data_dir.clone(), data_log_dir: data_dir, autocreate: false };
+    assert!(matches!(ReadOnlyDisk::open(&directories), Err(OpenError::Unfinished(_))));
+    assert!(matches!(RealDisk::lock(&directories), Err(OpenError::Unfinished(_))));
     assert!(matches!(start(root.path()), Err(StartError::Unfinished(_))));
     fs::remove_dir(&new).expect("removes");
-    start(root.path()).expect("only the last rename was missing, and the server has been emptied since");
+    start(root.path()).expect("the restore has ended, and the server has been emptied since");
     fs::create_dir(&new).expect("creates");
     start(root.path()).expect("the server has got a database since");
 }

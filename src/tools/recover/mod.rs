@@ -25,7 +25,7 @@ use zkd_core::files::new_database::{NewDatabase, members_in};
 use zkd_core::files::survivors::{SurvivingData, recovered_members};
 use zkd_core::replication::zab::EnsembleRecord;
 use zkd_core::wire::ids::{Sid, Zxid};
-use zkd_io::disk::ReadOnlyDisk;
+use zkd_io::disk::{OpenError, ReadOnlyDisk};
 use zkd_io::terminal::interrupt::Interrupt;
 use zkd_io::terminal::print_text;
 use zkd_server::process::keep_files_private;
@@ -134,7 +134,10 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
                 "nothing was changed: recover from another survivor, or run zkd restore, because {data_dir} cannot be read"
             )
         };
-        survivors.push(Survivor::find(target).with_context(unusable)?);
+        match Survivor::find(target) {
+            Err(error) if matches!(error.downcast_ref(), Some(OpenError::Unfinished(_))) => return Err(error),
+            found => survivors.push(found.with_context(unusable)?),
+        }
     }
     for survivor in &survivors {
         print_text(&survivor.describe());

@@ -29,7 +29,10 @@ pub(crate) fn is_damage(disk: &dyn Disk, error: &RecoveryError) -> bool {
         // There is a `snapshot.0`, and it cannot be loaded.
         RecoveryError::LogWithoutSnapshot { .. } => list_snapshots(disk).is_ok_and(|files| !files.is_empty()),
         RecoveryError::Io(error) => is_media_error(error),
-        RecoveryError::Missing(_) | RecoveryError::Apply { .. } | RecoveryError::RepairUnfinished => false,
+        RecoveryError::Missing(_)
+        | RecoveryError::Apply { .. }
+        | RecoveryError::RepairUnfinished
+        | RecoveryError::NoDatabase => false,
     }
 }
 

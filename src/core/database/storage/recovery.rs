@@ -267,6 +267,9 @@ pub enum RecoveryError {
         /// Each snapshot with its damage.
         tried: Vec<RecoveryNote>,
     },
+    /// A standalone server has no files, may not create them, and has no leader to wait for.
+    #[error("there is no database, and db.autocreate=false or bootstrapOnce=true forbids a new one")]
+    NoDatabase,
     /// A standalone server has the files of a member that was repairing itself.
     #[error("these directories belong to a member of an ensemble that had not finished replacing its damaged database")]
     RepairUnfinished,

@@ -155,7 +155,7 @@ impl SimDisk {
 
     /// Creates `version-2` where it is missing, as a server or a command does before it locks the directories.
     pub(crate) fn create_directories(&self) -> io::Result<()> {
-        self.subdirectory(Dir::DataRoot, VERSION_DIR).and(self.subdirectory(Dir::LogRoot, VERSION_DIR)).map(drop)
+        [Dir::DataRoot, Dir::LogRoot].into_iter().try_for_each(|root| self.subdirectory(root, VERSION_DIR).map(drop))
     }
 
     fn directory(&self, dir: Dir) -> io::Result<usize> {

@@ -35,6 +35,11 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
             | LogFault::Order { .. } => advisor.for_damaged_log(file, *offset),
         },
         RecoveryError::Apply { file, offset, .. } => advisor.for_damaged_log(file, *offset),
+        RecoveryError::NoDatabase => format!(
+            "check that the right volume is mounted at {}. To begin with an empty database, create an empty file {} and start again",
+            advisor.data.display(),
+            advisor.initialize_file()
+        ),
         RecoveryError::RepairUnfinished => format!(
             "add the server.N entries again, so that a leader can send the database; or restore the files from a backup, and \
              create an empty file {}",

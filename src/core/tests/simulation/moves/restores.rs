@@ -7,10 +7,10 @@ use zkd_core::database::pipeline::Database;
 use zkd_core::database::storage::Dir;
 use zkd_core::database::storage::read_until::read_until;
 use zkd_core::database::tree::TreeOptions;
+use zkd_core::files::ServerDisk;
 use zkd_core::files::new_database::{NewDatabase, members_in};
 use zkd_core::files::restore::{Existing, plan_restore};
 use zkd_core::files::survivors::{SurvivingData, recovered_members};
-use zkd_core::files::{ServerDisk, VERSION_DIR};
 use zkd_core::replication::peer::DatabaseLoader;
 use zkd_core::replication::zab::Ensemble;
 use zkd_core::wire::ids::Zxid;
@@ -127,9 +127,9 @@ impl Site {
             disk.create_directories().expect("a disk that works");
             self.say(|_| format!("{name} gets a database at {}: {result:?}", new.zxid));
 
-            if let Some(words) = found_at_start(&disk).err().and_then(|refusal| command_in(&refusal, "rmdir")) {
-                disk.remove_subdirectory(Dir::DataRoot, VERSION_DIR).expect("an empty directory");
-                disk.rename(Dir::DataRoot, &words[4], &words[5]).expect("the directory that the message names");
+            if let Some(words) = found_at_start(&disk).err().and_then(|refusal| command_in(&refusal, "mv -T")) {
+                disk.remove_subdirectory(Dir::DataRoot, &words[3]).expect("an empty directory");
+                disk.rename(Dir::DataRoot, &words[2], &words[3]).expect("the directory that the message names");
             }
             let (after, files) = (found_at_start(&disk), disk.data_files());
             assert!(old_files.iter().all(|old| files.contains(old)), "[restore] {name} has lost an old file");
