@@ -14,7 +14,8 @@
 //! | `flushedZxid`, `committedZxid` | `progress`: in place, a moment after the txn | within a second |
 //! | `initialized` | `empty_database` | replaced |
 //! | `digestMismatch` | [`suspect_tree`] | replaced |
-//! | `repairInProgress`, `repairHistory`, `damaged.*/` | `repair` | before its next step |
+//! | `repairInProgress`, `repairHistory` | `repair` | replaced |
+//! | `damaged.*/`, `discarded.*/` | `set_aside` | before the files are gone from `version-2` |
 //! | `lastBackup`, `sharedSettings` | the admin server; [`new_database`] | replaced |
 //!
 //! [`replacement`] writes `version-2.new` beside that directory, and keeps the old one. An operator writes `initialize` and
@@ -35,6 +36,7 @@ pub mod restore;
 pub mod retention;
 pub mod scrub;
 mod server_disk;
+mod set_aside;
 mod snapshot;
 mod start;
 pub mod survivors;

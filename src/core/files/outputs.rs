@@ -2,10 +2,11 @@
 
 use std::io;
 
-use tracing::info;
+use tracing::{info, warn};
 
 use super::load::recover;
-use super::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
+use super::set_aside::keep_discarded;
+use super::truncate::{Truncation, carry_out, plan_cleanup_after_snapshot, plan_truncation};
 use super::{ServerFiles, SharedDisk};
 use crate::database::storage::disk::is_full;
 use crate::database::storage::epochs::{EpochFile, write_epoch};
@@ -107,12 +108,11 @@ impl<D: SharedDisk> ServerFiles<D> {
                     %zxid, ?plan,
                     "removing logs and snapshots above this zxid: a snapshot of the leader has replaced the database"
                 );
-                self.while_removing(|| carry_out(disk, &plan))?;
-                self.note_durable(zxid);
+                self.remove_above(zxid, &plan, wall)?;
                 done(None, true)
             }
             Output::Truncate(zxid) | Output::TruncateLog(zxid) => {
-                let is_truncated = self.truncate(zxid)?;
+                let is_truncated = self.truncate(zxid, wall)?;
                 let input = match output {
                     // The log thread has flushed everything before it stopped.
                     Output::TruncateLog(_) => Input::LogTruncated(is_truncated.then_some(Durable::after_flush(zxid))),
@@ -132,14 +132,22 @@ impl<D: SharedDisk> ServerFiles<D> {
     }
 
     /// Removes the txns after `zxid`. Returns false, and changes nothing, if the files cannot restore the database at `zxid`.
-    fn truncate(&self, zxid: Zxid) -> io::Result<bool> {
+    fn truncate(&self, zxid: Zxid, wall: WallTime) -> io::Result<bool> {
         let Some(plan) = plan_truncation(&*self.disk, zxid, self.config.recovery.body_bytes_max)? else {
             return Ok(false);
         };
         info!(%zxid, ?plan, "removing txns above this zxid, which the leader does not have");
-        self.while_removing(|| carry_out(&*self.disk, &plan))?;
+        self.remove_above(zxid, &plan, wall).map(|()| true)
+    }
+
+    fn remove_above(&self, zxid: Zxid, plan: &Truncation, wall: WallTime) -> io::Result<()> {
+        // A full disk must not keep this member from its leader: only then can it purge.
+        if let Err(error) = keep_discarded(&*self.disk, plan, zxid, wall) {
+            warn!(%error, %zxid, "cannot keep a copy of the txns above this zxid, which the leader does not have; removing them");
+        }
+        self.while_removing(|| carry_out(&*self.disk, plan))?;
         self.note_durable(zxid);
-        Ok(true)
+        Ok(())
     }
 
     /// Loads the database again, from files that must reach the txn `last`.

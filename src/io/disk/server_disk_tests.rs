@@ -6,10 +6,14 @@ use std::sync::Arc;
 
 use zkd_core::database::storage::disk::write_text;
 use zkd_core::database::storage::repair::RepairStep;
+use zkd_core::database::storage::txn_log::{put_header, put_record};
 use zkd_core::files::replacement::Replacement;
 use zkd_core::files::{FilesConfig, ServerFiles, StartError, Started};
 use zkd_core::replication::peer::Output;
 use zkd_core::time::WallTime;
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::proto::{ErrorCode, OpCode};
+use zkd_core::wire::txn::{LogEntry, Txn, TxnHeader};
 
 use super::{Directories, OpenError, ReadOnlyDisk, RealDisk};
 
@@ -86,4 +90,32 @@ fn the_files_of_the_newest_repairs_are_kept_without_their_padding_whatever_the_c
     assert_eq!(names(&logs), ["damaged.10", "damaged.11", "damaged.12", "damaged.mine", "flushedZxid"]);
     let size = |dir: &str| fs::metadata(logs.join(dir).join("log.6")).expect("there").len();
     assert_eq!([size("damaged.12"), size("damaged.mine")], [100, 100 + (128 << 10)]);
+}
+
+#[test]
+fn a_truncation_keeps_the_txns_that_it_removes_and_no_others() {
+    let log = |zxids: &[i64]| {
+        let mut log = Vec::new();
+        put_header(&mut log);
+        for zxid in zxids {
+            let header = TxnHeader { session: SessionId(1), cxid: 1, zxid: Zxid(*zxid), time_ms: 1, op: OpCode::ERROR };
+            let mut record = Vec::new();
+            LogEntry { header, txn: Txn::Error(ErrorCode::NO_NODE), digest: None }.encode(&mut record);
+            put_record(&mut log, &record);
+        }
+        log
+    };
+    let root = tempfile::tempdir().expect("a directory");
+    let files = start(root.path()).expect("starts").files;
+    let logs = root.path().join("logs/version-2");
+    fs::write(logs.join("log.1"), log(&[1, 2, 3]))
+        .and_then(|()| fs::write(logs.join("log.4"), log(&[4])))
+        .expect("writes");
+    for zxid in [4, 1] {
+        files.carry_out(&Output::TruncateLog(Zxid(zxid)), WallTime::UNIX_EPOCH).expect("truncates");
+    }
+    assert_eq!(names(&logs), ["discarded.0", "flushedZxid", "log.1"]);
+    let found =
+        ["log.1", "discarded.0/log.2", "discarded.0/log.4"].map(|name| fs::read(logs.join(name)).expect("there"));
+    assert_eq!(found, [log(&[1]), log(&[2, 3]), log(&[4])]);
 }

@@ -60,13 +60,23 @@ fn prepare(setup: &Setup, world: &mut World) -> Option<bool> {
     }
     let leader = setup.ids().find(|id| world.mode(*id) == Some(Mode::Leader)).expect("a leader");
     assert!(world.create(leader, FIRST), "[liveness] the first write fails: {}", world.describe());
+    pause_before_fates(setup, world);
     let behind = || setup.ids().filter(|id| setup.data(*id) == Some(Data::Behind));
     if behind().any(|id| id == leader) {
         return None;
     }
     // The leader must not notice it before it has proposed the write.
     behind().for_each(|id| world.kill(id, true));
-    Some(world.create(leader, LAST))
+    let is_acknowledged = world.create(leader, LAST);
+    pause_before_fates(setup, world);
+    Some(is_acknowledged)
+}
+
+/// A power cut strikes right after a write. Before other restarts, the servers have the time to record what is committed.
+fn pause_before_fates(setup: &Setup, world: &mut World) {
+    if !setup.is_silent {
+        world.run_until(world.now_ms() + 110, |_| false);
+    }
 }
 
 fn is_majority(voters: &[i64], is_in: impl Fn(i64) -> bool) -> bool {
@@ -83,8 +93,8 @@ fn has_forgetful_quorum(setup: &Setup) -> bool {
         || setup.allowed.is_some_and(is_empty)
 }
 
-/// Safety. No server gives up an acknowledged write, whatever the others have lost. Unless a quorum has forgotten one, every
-/// server that serves has it.
+/// Safety. No server destroys an acknowledged write, whatever the others have lost, and it stays in the tree of one that has had the
+/// time to record the commit. Unless a quorum has forgotten a write, every server that serves has it.
 fn unsafe_state(setup: &Setup, world: &World, newest: &str) -> Option<String> {
     setup.ids().find_map(|id| {
         let kept = match setup.data(id)? {
@@ -93,7 +103,10 @@ fn unsafe_state(setup: &Setup, world: &World, newest: &str) -> Option<String> {
             Data::Empty | Data::LogLost => None,
         };
         let needed = if world.serves(id) && !has_forgetful_quorum(setup) { newest } else { kept? };
-        (!world.has(id, needed)).then(|| format!("[durability] server {id} lacks {needed}: {}", world.describe()))
+        // It may have lost power before it could record that the write is committed.
+        let may_not_know = setup.is_silent && has_forgetful_quorum(setup);
+        (!(world.has(id, needed) || may_not_know && world.has_in_files(id, needed)))
+            .then(|| format!("[durability] server {id} lacks {needed}: {}", world.describe()))
     })
 }
 

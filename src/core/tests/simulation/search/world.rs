@@ -229,6 +229,12 @@ impl World {
         self.mode(id).is_some_and(|mode| mode != Mode::Looking)
     }
 
+    /// Whether any snapshot or log of a server has this path, also one that is set aside.
+    pub(super) fn has_in_files(&self, id: i64, path: &str) -> bool {
+        let files = self.process(id).into_iter().flat_map(|process| process.storage.files.disk.data_files());
+        files.into_iter().any(|file| file.windows(path.len()).any(|bytes| bytes == path.as_bytes()))
+    }
+
     pub(super) fn has(&self, id: i64, path: &str) -> bool {
         self.process(id).is_some_and(|process| process.storage.database.read().tree().find(path).is_some())
     }
