@@ -29,6 +29,9 @@ const ALIASES: &[Alias] = &[
     alias("zkd_core::database::pipeline", "zkd::database::pipeline", &["zkd::pipeline"]),
     alias("zkd_core::database::pipeline::client_connection", "zkd::database::pipeline::client_connection", &["zkd::pipeline::lane"]),
     alias("zkd_core::database::pipeline::client_connection::authentication", "zkd::database::pipeline::client_connection::authentication", &["zkd::pipeline::lane::proving"]),
+    alias("zkd_core::files", "zkd::server::node", &[]),
+    alias("zkd_core::files::load", "zkd::database::storage::repair", &[]),
+    alias("zkd_core::files::purge", "zkd::operations::purge", &[]),
     alias("zkd_core::replication::zab", "zkd::replication::zab", &["zkd::zab"]),
     alias("zkd_core::replication::peer", "zkd::replication::peer", &["zkd::peer"]),
     alias("zkd_core::replication::peer::database_loader", "zkd::replication::peer::database_loader", &["zkd::peer::restore"]),
@@ -67,7 +70,6 @@ const ALIASES: &[Alias] = &[
     alias("zkd_server::node::integrity", "zkd::server::node", &[]),
     alias("zkd_server::node::memory", "zkd::server::node", &[]),
     alias("zkd_server::node::ports", "zkd::server::node", &[]),
-    alias("zkd_server::node::recovery", "zkd::server::node", &[]),
 
     alias("zkd_tools", "zkd::tools", &[]),
     alias("zkd_tools::apache", "zkd::apache", &[]),

@@ -82,19 +82,15 @@ impl<D: SharedDisk> ServerFiles<D> {
     /// Unless the error awaits space, the server must stop and change no more files: they are in an unknown state.
     pub fn carry_out(&self, output: &Output, wall: WallTime) -> Result<Done, FileError> {
         let disk = &*self.disk;
-        let is_member = self.config.is_member();
         let done = |input, is_last_logged_due| Ok(Done { input, is_last_logged_due });
         match *output {
             Output::WriteEpoch(file, epoch) => {
                 let written = write_epoch(disk, file, epoch);
-                written.map_err(|error| FileError {
-                    awaits_space: is_member && error.is_full(),
-                    cause: io::Error::other(error),
-                })?;
+                written.map_err(|error| FileError { awaits_space: error.is_full(), cause: io::Error::other(error) })?;
                 done(Some(Input::EpochWritten(file, epoch)), file == EpochFile::Accepted)
             }
             Output::WriteEnsembleRecord(ref record) => {
-                record.save(disk).map_err(|cause| FileError { awaits_space: is_member && is_full(&cause), cause })?;
+                record.save(disk).map_err(|cause| FileError { awaits_space: is_full(&cause), cause })?;
                 Ok(Done::default())
             }
             Output::Repair(ref step) => {

@@ -105,9 +105,8 @@ impl RealDisk {
     pub fn lock(directories: &Directories) -> Result<Self, OpenError> {
         let [snapshot_path, log_path] =
             [&directories.data_dir, &directories.data_log_dir].map(|root| root.join(VERSION_DIR));
-        if !directories.autocreate {
-            explain_missing_database(&directories.data_dir)?;
-        }
+        // Before `version-2` is created, which would be in the way of the remedy if the old one is a link.
+        explain_missing_database(&directories.data_dir)?;
         for path in [&snapshot_path, &log_path] {
             ensure(path, directories.autocreate)?;
         }

@@ -156,11 +156,12 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interr
     print_text(&changes);
     let new = NewDatabase { committed: Some(end), protections, ..NewDatabase::default() };
     new.write_side_files(&old, disk).with_context(|| format!("write the new database below {}", data_dir.display()))?;
-    if known_id.is_none() {
-        write_id(&data_dir, id).with_context(|| format!("write myid in {}", data_dir.display()))?;
-    }
     for old in put_in_place(vec![replacement], &[target])? {
         print_text(&format!("the old files are in {old}\n"));
+    }
+    // This comes last: with `myid` and without the database, the server could start and vote for an empty tree.
+    if known_id.is_none() {
+        write_id(&data_dir, id).with_context(|| format!("write myid in {}", data_dir.display()))?;
     }
     print_text(&format!("member {} has the recovered database, which ends with transaction {end}\n", id.0));
     Ok(())

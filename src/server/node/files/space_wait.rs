@@ -1,4 +1,4 @@
-//! Repeats a write that a member cannot do without, until its disk has space.
+//! Repeats a write that a server cannot do without, until its disk has space.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -116,8 +116,9 @@ mod tests {
         }
         let owner = |words: &[&str]| {
             let mut process = process(words);
-            // A process has no command line for a moment after its start.
-            while fs::read(format!("/proc/{}/cmdline", process.id())).expect("it runs").is_empty() {
+            // A process has its parent's command line, or none, for a moment after its start.
+            let command_line = format!("/proc/{}/cmdline", process.id());
+            while !fs::read(&command_line).expect("it runs").starts_with(format!("{}\0", words[0]).as_bytes()) {
                 std::thread::yield_now();
             }
             fs::write(path("pid"), process.id().to_string()).expect("written");
