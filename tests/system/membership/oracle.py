@@ -10,9 +10,10 @@ import sys
 
 from support.ensemble import Ensemble, apache39, zkd
 from support.program import argument_parser
+from support.servers import APACHES_PASSWORDS
 
 # Apache asks its oracle when a wait for votes ends, and these waits double.
-SETTINGS = {"tickTime": "500", "fastleader.maxNotificationInterval": "1000"}
+SETTINGS = {"tickTime": "500", "fastleader.maxNotificationInterval": "1000", **APACHES_PASSWORDS}
 
 
 def answer(member, text):
