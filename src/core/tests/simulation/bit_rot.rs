@@ -12,7 +12,7 @@ use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::database::storage::snapshot_files::list_snapshots;
 use zkd_core::database::storage::{Dir, Disk};
 use zkd_core::files::load::recover;
-use zkd_core::replication::peer::DatabaseLoader;
+use zkd_core::replication::peer::{DatabaseLoader, Mode};
 use zkd_core::replication::zab::EnsembleRecord;
 
 use super::plan::{pick, sid};
@@ -20,6 +20,7 @@ use super::schedule::{Event, ms};
 use super::server::Death;
 use super::support::disk::SimDisk;
 use super::support::executor::{OutputExecutor, Scrubbed};
+use super::support::storage::remove_files;
 use super::world::{Phase, World};
 
 /// What has happened to the files of one machine.
@@ -85,8 +86,13 @@ impl World {
     }
 
     /// A member with damaged files may refuse to start: if it has repaired itself too often, and then the operator lifts that limit, or
-    /// if the others have no quorum without it.
+    /// if its files say that the others have no quorum without it. If they have a leader nevertheless, the message tells the operator
+    /// to resynchronise it.
     pub(crate) fn start_refused(&mut self, node: usize, error: &str) {
+        let leader = self.invariants.leaders.newest().map(|(_, leader)| leader);
+        let has_leader = leader.is_some_and(|leader| {
+            self.servers[leader].process.is_some() && self.invariants.role_status[leader].mode == Mode::Leader
+        });
         let server = &mut self.servers[node];
         let repairs = read_if_exists(&*server.disk, Dir::Snapshots, "repairHistory").ok().flatten().unwrap_or_default();
         let is_at_limit = repairs.lines().count() >= 5;
@@ -98,6 +104,11 @@ impl World {
         );
         if is_at_limit {
             let _tried_again = server.disk.remove(Dir::Snapshots, "repairHistory");
+        } else if has_leader {
+            server.disk.set_fuse(None);
+            remove_files(&server.disk, Dir::Snapshots, |name| name.starts_with("snapshot."));
+            remove_files(&server.disk, Dir::Logs, |name| name.starts_with("log."));
+            server.autocreate = false;
         }
         server.is_lost = true;
     }

@@ -2,6 +2,7 @@
 //! corrected its files and has done what its servers say.
 
 use zkd_core::database::storage::Dir;
+use zkd_core::files::survivors::is_recovered;
 use zkd_core::replication::zab::Ensemble;
 
 use super::Site;
@@ -139,6 +140,7 @@ impl Site {
             }
             if !self.resynchronise_diverged(members) && !self.answer_doubt(group, Meaning::EntriesAreRight) {
                 self.restart_those_that_wait(members);
+                self.empty_latecomers(members);
                 self.mend_damaged_majority(group, members);
             }
         }
@@ -167,6 +169,22 @@ impl Site {
         waiting.retain(|host| self.complaint(*host).contains("stop that member and restart this server"));
         waiting.iter().for_each(|host| self.kill(*host));
         self.start_each(&waiting);
+    }
+
+    /// A member has never served with its recovered database, and the others have gone on. The members in that database may be
+    /// outdated by now. `zkd recover --send` says that such a member needs an empty `dataDir`.
+    fn empty_latecomers(&mut self, members: &[HostId]) {
+        let last = |host: &HostId| Some(self.hosts[*host].process.as_ref()?.storage.database.read().last_zxid());
+        let newest = members.iter().filter_map(last).max();
+        let mut late = members.to_vec();
+        late.retain(|host| !self.serves(*host) && last(host).is_some_and(is_recovered) && last(host) < newest);
+        for host in late {
+            self.kill(host);
+            self.install_volume(host, self.empty_volume());
+            // Its start has written those members into its files.
+            self.install_files(host, &Place::ZooCfg);
+            self.start(host);
+        }
     }
 
     /// The manual's remedy if the intact voters are no quorum: a damaged one starts empty, with the marker `initialize`. A copy of
