@@ -178,13 +178,14 @@ impl Site {
         let newest = members.iter().filter_map(last).max();
         let mut late = members.to_vec();
         late.retain(|host| !self.serves(*host) && last(host).is_some_and(is_recovered) && last(host) < newest);
-        for host in late {
-            self.kill(host);
-            self.install_volume(host, self.empty_volume());
-            // Its start has written those members into its files.
-            self.install_files(host, &Place::ZooCfg);
-            self.start(host);
+        if late.is_empty() {
+            return;
         }
+        members.iter().for_each(|host| self.kill(*host));
+        late.into_iter().for_each(|host| self.install_volume(host, self.empty_volume()));
+        // Its start has written those members into its files, and it may have passed them on.
+        members.iter().for_each(|host| self.install_files(*host, &Place::ZooCfg));
+        self.start_each(members);
     }
 
     /// The manual's remedy if the intact voters are no quorum: a damaged one starts empty, with the marker `initialize`. A copy of
