@@ -105,7 +105,7 @@ impl World {
         if is_at_limit {
             let _tried_again = server.disk.remove(Dir::Snapshots, "repairHistory");
         } else if has_leader {
-            server.disk.set_fuse(None);
+            server.disk.cancel_trouble();
             remove_files(&server.disk, Dir::Snapshots, |name| name.starts_with("snapshot."));
             remove_files(&server.disk, Dir::Logs, |name| name.starts_with("log."));
             server.autocreate = false;

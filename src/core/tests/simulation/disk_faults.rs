@@ -77,7 +77,7 @@ impl World {
         self.recovering = Some(node);
         let server = &mut self.servers[node];
         server.disk.set_full(false);
-        server.disk.set_fuse(None);
+        server.disk.cancel_trouble();
         match loss {
             Loss::Log => {
                 write_last_logged(&*server.disk, self.invariants.durability.flushed_on(node), "")

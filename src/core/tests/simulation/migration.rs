@@ -44,7 +44,7 @@ impl Installation {
         if self.wants_apache == self.is_apache() {
             return;
         }
-        disk.set_fuse(None);
+        disk.cancel_trouble();
         disk.set_full(false);
         let taken = take_zkd_files(disk);
         for (dir, name, bytes) in

@@ -77,7 +77,7 @@ impl World {
         self.release_disk(node);
         let server = &mut self.servers[node];
         server.disk.set_full(false);
-        server.disk.set_fuse(None);
+        server.disk.cancel_trouble();
         (server.stalled, server.fails_flush, server.outputs_until_crash) = (false, false, None);
         if server.process.is_none() {
             let at = self.now + self.random.u64(0..ms(100));

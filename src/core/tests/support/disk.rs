@@ -203,9 +203,9 @@ impl SimDisk {
         Self { state: Rc::new(copy.into()), ..*self }
     }
 
-    /// Lets the machine crash after this many operations.
-    pub(crate) fn set_fuse(&self, operations: Option<u32>) {
-        self.state.borrow_mut().fuse = operations.map(|operations| (operations, Trouble::Crash));
+    /// Cancels the trouble that was arranged, if it has not happened yet.
+    pub(crate) fn cancel_trouble(&self) {
+        self.state.borrow_mut().fuse = None;
     }
 
     /// Arranges some trouble, after fewer than `operations`.

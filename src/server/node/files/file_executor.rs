@@ -1,4 +1,4 @@
-//! Has one output of the peer that concerns files carried out, and reports the result to the event loop.
+//! Passes one of the peer's outputs for files to the core or to a thread, and reports the result to the event loop.
 
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;

@@ -56,7 +56,7 @@ impl Site {
         self.is_calm = true;
         self.heal();
         for host in &mut self.hosts {
-            host.volume.disk.set_fuse(None);
+            host.volume.disk.cancel_trouble();
             if let Some(process) = &mut host.process {
                 process.outputs_until_crash = None;
             }
