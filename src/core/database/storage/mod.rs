@@ -13,6 +13,7 @@
 )]
 
 pub mod compression;
+pub mod consent;
 pub(crate) mod damage;
 pub mod disk;
 pub mod durable;
