@@ -8,7 +8,6 @@ use zkd_core::database::storage::disk::temporary_name;
 
 use super::direct_io::{DirectWriter, PieceSize};
 use super::directory::Directory;
-use super::gradual_removal::{OldFile, remove_gradually};
 use super::own_files::{create_file, create_file_like};
 
 /// See [`Disk::replace`](zkd_core::database::storage::Disk::replace).
@@ -75,31 +74,24 @@ impl NewFile {
     /// File system errors. The file that was there before then stays.
     pub fn finish(mut self) -> io::Result<u64> {
         let written = self.out.take().map_or(Ok(0), DirectWriter::finish);
-        let published = written.and_then(|bytes| Ok((bytes, self.publish(bytes)?)));
-        let (bytes, replaced) = published.inspect_err(|_| self.remove())?;
+        let published = written.and_then(|bytes| self.publish(bytes).map(|()| bytes));
+        let bytes = published.inspect_err(|_| self.remove())?;
         self.dir.sync()?;
-        // Until the directory is flushed, a crash can bring the old file back.
-        if let Some(replaced) = replaced {
-            replaced.free_in_background();
-        }
         Ok(bytes)
     }
 
-    /// Returns the file that had the name before, if it is large.
-    fn publish(&self, written: u64) -> io::Result<Option<OldFile>> {
+    fn publish(&self, written: u64) -> io::Result<()> {
         let size = self.dir.facts(&self.temporary)?.bytes;
         if size != written {
             let path = self.dir.describe(&self.temporary);
             return Err(io::Error::other(format!("{path} has {size} bytes, {written} were written")));
         }
-        let replaced = OldFile::open(&self.dir, &self.name);
-        self.dir.rename(&self.temporary, &self.name)?;
-        Ok(replaced)
+        self.dir.rename(&self.temporary, &self.name)
     }
 
     fn remove(&self) {
         // Another error tells what happened. If the file cannot be removed now, the next start removes it.
-        let _ = remove_gradually(&self.dir, &self.temporary);
+        let _ = self.dir.remove(&self.temporary);
     }
 }
 

@@ -212,7 +212,8 @@ impl Directory {
         Ok(linkat(self.handle(), name, other.handle(), name, AtFlags::empty())?)
     }
 
-    /// Removes a name. A file that may be large is removed with [`remove_gradually`](super::remove_gradually).
+    /// Removes a name. A file is never shortened to free its space in steps: no process can know who else reads it, for example
+    /// through a bind mount in a container.
     pub fn remove(&self, name: &str) -> io::Result<()> {
         Ok(unlinkat(self.handle(), name, AtFlags::empty())?)
     }

@@ -18,7 +18,6 @@ use super::data_directory::{DataDirectory, LockResult, OwnFiles, Writer, are_sam
 use super::direct_io::PieceSize;
 use super::directory::Directory;
 use super::file_stamp::identity_of;
-use super::gradual_removal::{free_at_once, remove_gradually};
 use super::own_files::{create_directory, create_subdirectory, open_unshared};
 use super::read_ahead::PrefetchingReader;
 use super::snapshot_reserve::{SnapshotReserve, SpendingWriter};
@@ -272,7 +271,7 @@ impl Disk for RealDisk {
     }
 
     fn remove(&self, dir: Dir, name: &str) -> io::Result<()> {
-        remove_gradually(self.dir(dir), name)
+        self.dir(dir).remove(name)
     }
 
     fn truncate(&self, dir: Dir, name: &str, size: u64) -> io::Result<()> {
@@ -335,7 +334,6 @@ impl ServerDisk for RealDisk {
     }
 
     fn space(&self, dir: Dir) -> io::Result<DiskSpace> {
-        free_at_once();
         self.dir(dir).space()
     }
 

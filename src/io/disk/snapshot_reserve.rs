@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 
 use super::directory::Directory;
-use super::gradual_removal::{FREEING_PAUSE, FREEING_STEP_BYTES, FreeingPace, free_at_once};
 use super::own_files::create_file;
 use super::volume::{allocated_bytes, is_out_of_space};
 use crate::platform;
@@ -25,6 +24,19 @@ const AMPLE_BYTES: u64 = 1 << 30;
 /// How long a snapshot that has spent the reserve waits for a purge to make room.
 const PURGE_WAIT: Duration = Duration::from_secs(2);
 const PURGE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// How much of an oversized reserve is freed at a time. On a file system that discards freed blocks, a flush can wait for one step.
+const FREEING_STEP_BYTES: u64 = 4 << 20;
+/// The pause after each such step.
+const FREEING_PAUSE: Duration = Duration::from_millis(20);
+
+/// How fast the reserve shrinks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FreeingPace {
+    /// So that no flush has to wait for it.
+    Gradual,
+    /// The space is needed.
+    AtOnce,
+}
 
 /// The reserve on the volume of the snapshots. It is empty until it is [resized](Self::resize).
 #[derive(Debug)]
@@ -160,9 +172,6 @@ pub(super) struct ReserveLoan<'r> {
 impl ReserveLoan<'_> {
     /// Takes the space back from a snapshot that has failed and is removed, before the log can take it.
     pub(super) fn repay(self) {
-        if self.spent > 0 {
-            free_at_once();
-        }
         let bytes = self.spent.min(self.reserve.dir.volume().room());
         let _next_check_tries_again = self.reserve.resize(self.reserve.bytes() + bytes);
     }

@@ -4,13 +4,12 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::mem::MaybeUninit;
 use std::net::IpAddr;
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::AsFd;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use nix::libc;
 use nix::sys::socket::getsockopt;
 use nix::sys::socket::sockopt::PeerPidfd;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -50,37 +49,6 @@ pub(crate) fn frees_only_whole_extents(file: &File) -> bool {
     /// From statfs(2).
     const BTRFS_SUPER_MAGIC: u32 = 0x9123_683e;
     fstatfs(file).is_ok_and(|stats| stats.f_type as u32 == BTRFS_SUPER_MAGIC)
-}
-
-/// Whether [`is_only_handle`] can be trusted for this file. Other hosts can read a file of a network file system, and other
-/// paths lead to that of an overlay.
-pub(crate) fn knows_all_readers(file: &File) -> bool {
-    /// From statfs(2).
-    const EXT4_SUPER_MAGIC: u32 = 0xef53;
-    const XFS_SUPER_MAGIC: u32 = 0x5846_5342;
-    fstatfs(file).is_ok_and(|stats| matches!(stats.f_type as u32, EXT4_SUPER_MAGIC | XFS_SUPER_MAGIC))
-}
-
-/// Whether no other handle or mapping of this file exists in any process: only then the kernel grants a write lease (fcntl(2)).
-/// It refuses to tell for the files of other users.
-#[expect(unsafe_code, reason = "neither rustix nor nix has leases")]
-pub(crate) fn is_only_handle(file: &File) -> io::Result<bool> {
-    /// From asm-generic/fcntl.h.
-    const F_SETSIG: libc::c_int = 10;
-    let control = |command: libc::c_int, argument: libc::c_int| {
-        // SAFETY: the descriptor is open, and these commands take a number, not a pointer.
-        match unsafe { libc::fcntl(file.as_raw_fd(), command, argument) } {
-            -1 => Err(io::Error::last_os_error()),
-            _ => Ok(()),
-        }
-    };
-    // If somebody opens the file during the lease, the default signal would end this process. This one is ignored.
-    control(F_SETSIG, libc::SIGURG)?;
-    match control(libc::F_SETLEASE, libc::F_WRLCK) {
-        Ok(()) => control(libc::F_SETLEASE, libc::F_UNLCK).map(|()| true),
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
-        Err(error) => Err(error),
-    }
 }
 
 /// Frees the disk space of a range, which then reads as zeros. The file keeps its length.

@@ -35,14 +35,6 @@ pub(crate) fn frees_only_whole_extents(_: &File) -> bool {
     false
 }
 
-pub(crate) fn knows_all_readers(_: &File) -> bool {
-    false
-}
-
-pub(crate) fn is_only_handle(_: &File) -> io::Result<bool> {
-    Err(needs_linux())
-}
-
 pub(crate) fn punch_hole(_: &File, _offset: u64, _bytes: u64) -> io::Result<()> {
     Err(Errno::OPNOTSUPP.into())
 }

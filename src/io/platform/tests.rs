@@ -58,14 +58,6 @@ macro_rules! tests_of {
             }
 
             #[test]
-            fn a_file_with_a_second_handle_is_never_taken_for_unused() {
-                let file = tempfile::NamedTempFile::new().expect("a file");
-                let _reader = File::open(file.path()).expect("opens");
-                assert!(!platform::is_only_handle(file.as_file()).unwrap_or(false));
-                assert!(!platform::knows_all_readers(&File::open("/dev/null").expect("opens")));
-            }
-
-            #[test]
             fn a_directory_that_is_opened_for_searching_leads_to_its_files() {
                 let file = tempfile::NamedTempFile::new().expect("a file");
                 let (dir, name) = (file.path().parent().expect("a parent"), file.path().file_name().expect("a name"));

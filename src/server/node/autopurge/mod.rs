@@ -12,7 +12,6 @@ use std::{io, thread};
 use zkd_core::database::storage::Disk;
 use zkd_core::events::Event;
 use zkd_core::files::retention::Purge;
-use zkd_io::disk::FreeingPace;
 
 use self::space_keeper::SpaceKeeper;
 use super::config::settings::ServerSettings;
@@ -30,13 +29,8 @@ pub(super) fn start_purging(
 }
 
 /// Removes the files. One that cannot be removed is logged, and stays. Returns whether all are gone.
-fn remove_files(disk: &dyn Disk, old: &Purge, pace: FreeingPace) -> bool {
-    let remove_one = |dir, name: &str| {
-        let removed = disk.remove(dir, name);
-        pace.after_removal();
-        removed
-    };
-    let remove = |dir, name: &str| match remove_one(dir, name) {
+fn remove_files(disk: &dyn Disk, old: &Purge) -> bool {
+    let remove = |dir, name: &str| match disk.remove(dir, name) {
         Ok(()) => {
             Event::Purged { name }.report();
             true

@@ -15,7 +15,7 @@ use zkd_core::pulse::Pulse;
 use zkd_core::replication::peer::LogProgress;
 use zkd_core::time::{self, Millis};
 use zkd_core::wire::ids::Zxid;
-use zkd_io::disk::{DiskUsage, FreeingPace, RealDisk, free_at_once, free_padding, is_freeing};
+use zkd_io::disk::{DiskUsage, FreeingPace, RealDisk, free_padding};
 
 use super::remove_files;
 use super::space_plan::SpaceFacts;
@@ -113,14 +113,13 @@ impl SpaceKeeper {
     fn purge_if_due(&mut self) {
         let Some(interval) = self.purge_interval else { return };
         if self.steps.is_due(self.now(), Millis::from_duration(interval)) {
-            let is_tight = self.measure().is_ok_and(|(_, facts)| facts.is_tight());
-            self.purge(if is_tight { FreeingPace::AtOnce } else { FreeingPace::Gradual });
+            self.purge();
         }
     }
 
-    fn purge(&self, pace: FreeingPace) {
+    fn purge(&self) {
         match old_files(&*self.disk, self.keep) {
-            Ok(old) => drop(remove_files(&*self.disk, &old, pace)),
+            Ok(old) => drop(remove_files(&*self.disk, &old)),
             Err(error) => tracing::error!(
                 %error,
                 "autopurge cannot list snapshots and logs; it tries again after autopurge.purgeInterval"
@@ -131,13 +130,7 @@ impl SpaceKeeper {
     /// Does what the free space calls for. Returns the time until the next check.
     fn check(&mut self) -> Result<Duration, ServerStopped> {
         let began = Instant::now();
-        let was_freeing = is_freeing();
         let Ok((usage, facts)) = self.measure() else { return Ok(IDLE_INTERVAL) };
-        // Nothing else is given up for space that removed files still take.
-        if was_freeing && facts.is_tight() {
-            free_at_once();
-            return Ok(Duration::ZERO);
-        }
         // Directories with very many files are listed less often.
         let rest = began.elapsed().saturating_mul(10).min(IDLE_INTERVAL);
         // This comes before all that takes time: a log with a backlog takes any free space at once.
@@ -145,7 +138,7 @@ impl SpaceKeeper {
         let newest = usage.files.snapshots.last().map(|file| file.zxid);
         let has_autopurge = facts.keep.is_some();
         if has_autopurge && facts.is_tight() && self.steps.is_due_early(self.now(), &usage.files) {
-            self.purge(FreeingPace::AtOnce);
+            self.purge();
             return Ok(Duration::ZERO);
         }
         let limit = facts.log_limit();
@@ -259,7 +252,7 @@ impl SpaceKeeper {
         if self.measure().is_ok_and(|(now, _)| now.files.snapshots != usage.files.snapshots) {
             return true;
         }
-        let are_gone = remove_files(&*self.disk, &old, FreeingPace::AtOnce);
+        let are_gone = remove_files(&*self.disk, &old);
         if are_gone {
             self.warnings.note_given_up(old.snapshots.len(), usage.files.snapshots.len() - old.snapshots.len());
         }

@@ -11,10 +11,7 @@ use zkd_core::files::committed_zxid::read_committed;
 use zkd_core::files::purge::old_files;
 use zkd_core::files::retention::{Purge, SNAPSHOTS_MIN};
 use zkd_core::wire::ids::Zxid;
-use zkd_io::disk::{
-    Directories, Directory, DiskUsage, FreeingPace, ReadOnlyDisk, VERSION_DIR, Volume, free_padding, remove_gradually,
-    wait_until_freed,
-};
+use zkd_io::disk::{Directories, Directory, DiskUsage, ReadOnlyDisk, VERSION_DIR, Volume, free_padding};
 
 use super::{ScriptEnv, print_error_line, print_text};
 
@@ -74,10 +71,7 @@ fn purge(logs: &Path, snapshots: &Path, keep: usize) -> anyhow::Result<()> {
         Directory::open(&path).with_context(|| format!("open {}", path.display()))
     };
     let (logs, snapshots) = (open(logs)?, open(snapshots)?);
-    let is_urgent = DiskUsage::measure(&snapshots, &logs).is_ok_and(|usage| is_full(&usage));
-    let pace = if is_urgent { FreeingPace::AtOnce } else { FreeingPace::Gradual };
-    remove(&logs, &snapshots, &old_files(&disk, keep).context("find old files")?, pace);
-    wait_until_freed();
+    remove(&logs, &snapshots, &old_files(&disk, keep).context("find old files")?);
     make_room(&disk, &logs, &snapshots, keep)
 }
 
@@ -97,7 +91,7 @@ fn make_room(disk: &ReadOnlyDisk, logs: &Directory, snapshots: &Directory, keep:
     let is_committed = |zxid: Zxid| zxid <= committed || zxid.counter() == 0;
     while is_full(&usage)
         && let Some(old) = usage.files.next_to_give_up(disk, is_committed)
-        && remove(logs, snapshots, &old, FreeingPace::AtOnce)
+        && remove(logs, snapshots, &old)
     {
         usage = measure()?;
     }
@@ -123,14 +117,12 @@ fn is_full(usage: &DiskUsage) -> bool {
 }
 
 /// Returns whether all files were removed.
-fn remove(logs: &Directory, snapshots: &Directory, old: &Purge, pace: FreeingPace) -> bool {
+fn remove(logs: &Directory, snapshots: &Directory, old: &Purge) -> bool {
     let directory = |dir| if dir == Dir::Logs { logs } else { snapshots };
     let remove = |dir, name: &str| {
         let (dir, file) = (directory(dir), directory(dir).describe(name));
         print_text(&format!("Removing file: {}\t{file}\n", modified(dir, name)));
-        let removed = remove_gradually(dir, name).inspect_err(|_| print_error_line(format!("Failed to remove {file}")));
-        pace.after_removal();
-        removed.is_ok()
+        dir.remove(name).inspect_err(|_| print_error_line(format!("Failed to remove {file}"))).is_ok()
     };
     old.carry_out(remove, |dir| drop(directory(dir).sync()))
 }

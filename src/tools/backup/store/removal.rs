@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use zkd_core::database::storage::disk::is_unfinished_file;
 use zkd_core::wire::ids::Zxid;
-use zkd_io::disk::{Directory, remove_gradually, wait_until_freed};
+use zkd_io::disk::Directory;
 
 use super::backup::Backup;
 use super::location::Location;
@@ -113,9 +113,7 @@ impl Objects {
             }
             Backend::Directory(location) => {
                 let dir = Directory::open(&location.join(folder))?;
-                // Backups are often on the disk of a server.
-                let remove = |name: &String| remove_gradually(&dir, name).inspect(|()| wait_until_freed());
-                let outcomes = names.iter().map(remove).collect();
+                let outcomes = names.iter().map(|name| dir.remove(name)).collect();
                 dir.sync()?;
                 outcomes
             }
