@@ -64,6 +64,7 @@ mod releases;
 mod reload;
 mod restart_checks;
 mod restore;
+mod restore_by_hand;
 mod scripts;
 mod secure_clients;
 mod self_repair;

@@ -50,18 +50,12 @@ fn a_removed_log_or_snapshot_is_replaced_in_time_for_a_crash() {
 }
 
 #[test]
-fn a_log_that_is_replaced_or_emptied_while_it_is_written_is_noticed() {
-    let replace = |log: &Path| {
-        let copy = log.with_file_name("copy");
-        fs::copy(log, &copy).and_then(|_| fs::rename(&copy, log))
-    };
-    for (harm, is_killed) in
-        [replace, |log: &Path| fs::write(log, "")].into_iter().flat_map(|harm| [(harm, true), (harm, false)])
-    {
+fn a_log_that_is_emptied_while_it_is_written_is_noticed() {
+    for is_killed in [true, false] {
         let mut server = Server::standalone("preAllocSize=64\n");
         let mut client = server.connect();
         client.create("/before", &"x".repeat(9000)).expect("created");
-        harm(&files(&server, "log.")[0]).expect("done");
+        fs::write(&files(&server, "log.")[0], "").expect("emptied");
         client.create("/after", "").expect("created");
         if is_killed {
             wait_for_log(&server, "the files are complete again");

@@ -92,10 +92,11 @@ impl NeededFiles {
         self.update(disk, &mut self.known.lock())
     }
 
-    /// Whether the newest log that [`Self::find_missing`] has known is still there.
-    pub fn has_newest_log(&self, disk: &dyn Disk) -> bool {
+    /// Whether the newest log that [`Self::find_missing`] has known is still there. `None` if it has known no log.
+    pub fn has_newest_log(&self, disk: &dyn Disk) -> Option<bool> {
         let known = self.known.lock();
-        known.logs.last_key_value().is_some_and(|(first, identity)| is_intact(disk, &LogFile::new(*first), *identity))
+        let (first, identity) = known.logs.last_key_value()?;
+        Some(is_intact(disk, &LogFile::new(*first), *identity))
     }
 
     /// A start stumbles over an emptied log that was written on, even if it needs none of its txns.

@@ -1,6 +1,6 @@
 //! A `version-2` directory that a server has opened and locked: whether its path still leads to it, and which files are its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fs::{Metadata, TryLockError};
 use std::io::{self, ErrorKind};
 use std::ops::Deref;
@@ -29,15 +29,15 @@ pub struct DataDirectory {
     identity: Mutex<DirectoryId>,
     /// Another identity that the same directory is known to have.
     alias: Mutex<Option<DirectoryId>>,
-    /// The snapshots and logs that were there at the start, or that this process has written. The logs of earlier processes have
-    /// no stamp.
+    /// The snapshots and logs that were there at the start, or that this process has written. One that could not be read has no
+    /// stamp.
     own_files: Mutex<BTreeMap<String, Option<FileStamp>>>,
     /// Held from when a file gets its name until it is in `own_files`.
     publishing: Mutex<()>,
     /// The last log that this process has begun.
     newest_log: Mutex<Option<(String, LogOrigin)>>,
-    /// The name of that log, once another one has been found in its place.
-    overwritten_log: OnceLock<String>,
+    /// Why the server may write no more logs or snapshots: they would be mixed with the data of somebody else.
+    conflict: OnceLock<String>,
     /// The path of the directory in which the files are, once other data have taken their place.
     refuge: Mutex<Option<String>>,
 }
@@ -69,22 +69,13 @@ pub enum PathTarget {
 
 /// Who has written a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Writer {
-    /// That includes the snapshots that were there at the start.
-    ThisServer,
+enum Writer {
+    /// That includes the files that were there at the start.
+    ThisServer(FileStamp),
     /// It has put the file there since the start, or has changed it.
     AnotherProgram(FileStamp),
-    /// The file cannot be read, or is a log that was there at the start.
+    /// The file cannot be read.
     Unknown,
-}
-
-/// What becomes of a server's snapshots and logs when it gives way to restored data.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OwnFiles {
-    /// It has written them after the deletion, so they would undo the restore.
-    GoAlong,
-    /// The restore has left them in place, because they are a part of the backup.
-    Stay,
 }
 
 /// The result of an attempt to lock a directory.
@@ -101,11 +92,9 @@ impl DataDirectory {
     pub(super) fn new(root: Directory, files: Directory) -> io::Result<Self> {
         let mut own_files = BTreeMap::new();
         for name in files.names()? {
-            if SnapshotFile::parse(&name).is_some() {
+            if SnapshotFile::parse(&name).is_some() || LogFile::parse(&name).is_some() {
                 let stamp = FileStamp::of(&files, &name).ok();
                 own_files.insert(name, stamp);
-            } else if LogFile::parse(&name).is_some() {
-                own_files.insert(name, None);
             }
         }
         Ok(Self {
@@ -116,7 +105,7 @@ impl DataDirectory {
             own_files: Mutex::new(own_files),
             publishing: Mutex::default(),
             newest_log: Mutex::default(),
-            overwritten_log: OnceLock::new(),
+            conflict: OnceLock::new(),
             refuge: Mutex::default(),
         })
     }
@@ -193,6 +182,10 @@ impl DataDirectory {
             return Ok(());
         }
         self.root.follow_if_removed()?;
+        if self.refuge().is_some() {
+            // The refuge itself was removed. The path stays with whoever restores.
+            return self.continue_in(&self.create_refuge()?);
+        }
         let mut new = create_subdirectory(&self.root, VERSION_DIR)?;
         if !new.names()?.is_empty() || lock(&new) == LockResult::Taken {
             // That may be an outdated copy, as `mv` to another volume leaves one, or a backup to which somebody wants to go back.
@@ -202,15 +195,16 @@ impl DataDirectory {
     }
 
     /// Leaves the directory to the data that somebody has put there. All that this server writes from now on goes to a
-    /// [`refuge`](Self::refuge). `views` are the values that stand for this directory:
-    /// two, if it has both snapshots and logs.
-    pub(super) fn give_way(&self, views: &[&Self], own_files: OwnFiles, records: &[&str]) -> io::Result<()> {
+    /// [`refuge`](Self::refuge), and so do its own snapshots and logs, except those in `staying`. `views` are the values that stand
+    /// for this directory: two, if it has both snapshots and logs.
+    pub(super) fn give_way(&self, views: &[&Self], staying: &HashSet<FileStamp>, records: &[&str]) -> io::Result<()> {
+        if self.refuge().is_some() {
+            return Ok(());
+        }
         let _publishing: Vec<_> = views.iter().map(|view| view.publishing.lock()).collect();
-        let mut own = match own_files {
-            OwnFiles::GoAlong => self.files.names()?,
-            OwnFiles::Stay => Vec::new(),
-        };
-        own.retain(|name| views.iter().any(|view| view.compare(name) == Writer::ThisServer));
+        let goes_along = |writer| matches!(writer, Writer::ThisServer(stamp) if !staying.contains(&stamp));
+        let mut own = self.files.names()?;
+        own.retain(|name| views.iter().any(|view| goes_along(view.compare(name))));
         let left = self.files.subdirectory(".")?;
         let refuge = self.create_refuge()?;
         self.continue_in(&refuge)?;
@@ -242,24 +236,26 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// Who has written a snapshot or log.
-    pub(super) fn writer_of(&self, name: &str) -> Writer {
+    /// The stamp of a snapshot or log, if another program has written it.
+    pub(super) fn foreign_stamp(&self, name: &str) -> Option<FileStamp> {
         let _publishing = self.publishing.lock();
-        self.compare(name)
+        match self.compare(name) {
+            Writer::AnotherProgram(stamp) => Some(stamp),
+            Writer::ThisServer(_) | Writer::Unknown => None,
+        }
     }
 
     fn compare(&self, name: &str) -> Writer {
         let Ok(found) = FileStamp::of(&self.files, name) else { return Writer::Unknown };
         match self.own_files.lock().get(name) {
-            Some(Some(own)) if *own == found => Writer::ThisServer,
+            Some(Some(own)) if *own == found => Writer::ThisServer(found),
             Some(None) => Writer::Unknown,
             Some(Some(_)) | None => Writer::AnotherProgram(found),
         }
     }
 
     /// The stamps of the files that this server takes for its own. Some may be gone.
-    #[must_use]
-    pub fn own_stamps(&self) -> Vec<FileStamp> {
+    pub(super) fn own_stamps(&self) -> Vec<FileStamp> {
         self.own_files.lock().values().flatten().copied().collect()
     }
 
@@ -282,6 +278,18 @@ impl DataDirectory {
         let stamp = FileStamp::of(&self.files, name).ok();
         self.own_files.lock().insert(name.to_owned(), stamp);
         published
+    }
+
+    /// Runs `change`, which may put a copy in the place of the file `name`. If the file was this server's, so is the copy.
+    pub(super) fn while_changing<T>(&self, name: &str, change: impl FnOnce() -> T) -> T {
+        let _publishing = self.publishing.lock();
+        let is_own = matches!(self.compare(name), Writer::ThisServer(_));
+        let changed = change();
+        if is_own {
+            let stamp = FileStamp::of(&self.files, name).ok();
+            self.own_files.lock().insert(name.to_owned(), stamp);
+        }
+        changed
     }
 
     /// Forgets the names of files that are gone, whoever has removed them.
@@ -308,7 +316,7 @@ impl DataDirectory {
     /// damaged log is nobody's data, and neither is a copy of this server's own.
     ///
     /// # Errors
-    /// With the reason, from then on.
+    /// With the [`conflict`](Self::conflict), from then on.
     pub fn check_newest_log(&self) -> io::Result<()> {
         let newest = self.newest_log.lock().clone();
         if let Some((name, own)) = &newest
@@ -316,16 +324,19 @@ impl DataDirectory {
             // The log thread may have begun another one of this name meanwhile.
             && *self.newest_log.lock() == newest
         {
-            self.overwritten_log.get_or_init(|| name.clone());
+            self.note_conflict(format!("another program has overwritten {} with a different log", self.describe(name)));
         }
-        self.overwritten_log().map_or(Ok(()), |why| Err(io::Error::other(why)))
+        self.conflict().map_or(Ok(()), |why| Err(io::Error::other(why)))
     }
 
-    /// What [`check_newest_log`](Self::check_newest_log) has found so far. This does not touch the disk.
+    pub(super) fn note_conflict(&self, reason: String) {
+        self.conflict.get_or_init(|| reason);
+    }
+
+    /// Why the server must stop without writing another log or snapshot, if it must. This does not touch the disk.
     #[must_use]
-    pub fn overwritten_log(&self) -> Option<String> {
-        let path = self.files.describe(self.overwritten_log.get()?);
-        Some(format!("another program has overwritten {path} with a different log"))
+    pub fn conflict(&self) -> Option<String> {
+        self.conflict.get().cloned()
     }
 }
 
@@ -405,6 +416,9 @@ mod tests {
         dir.restore().expect("creates");
         assert!(!dir.is_removed() && dir.lacks("snapshot.5") && dir.refuge().is_some());
         assert_eq!(dir.path_target(), PathTarget::Other);
+        fs::remove_dir_all(root.path()).and_then(|()| fs::create_dir(root.path())).expect("empties");
+        dir.restore().expect("creates");
+        assert!(!dir.is_removed() && !path.exists(), "it does not return to a place that it has left");
     }
 
     #[test]

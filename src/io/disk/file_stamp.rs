@@ -1,5 +1,6 @@
 //! What tells a snapshot or log from another one that a program has put under its name.
 
+use std::hash::{Hash, Hasher};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -22,7 +23,18 @@ enum Content {
     Snapshot { bytes: u64, modified: SystemTime },
 }
 
+impl Hash for FileStamp {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.identity.hash(state);
+    }
+}
+
 impl FileStamp {
+    /// Whether this is a log that has a txn. One that was emptied is nobody's data.
+    pub(super) const fn is_log_with_txn(&self) -> bool {
+        matches!(self.content, Content::Log(Some(_)))
+    }
+
     pub(super) fn of(dir: &Directory, name: &str) -> io::Result<Self> {
         let content = if LogFile::parse(name).is_some() {
             Content::Log(origin_of(dir, name))

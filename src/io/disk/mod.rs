@@ -37,7 +37,7 @@ mod write_ahead;
 pub use atomic_file::{NewFile, replace_file, write_file};
 pub use background_pace::{BackgroundPace, BackgroundSpeed};
 pub use config_files::{RealConfigFiles, read_text};
-pub use data_directory::{DataDirectory, OwnFiles, PathTarget, Writer};
+pub use data_directory::{DataDirectory, PathTarget};
 pub use direct_io::PieceSize;
 pub use directory::{Directory, FileFacts, sync_dir};
 pub use disk_usage::DiskUsage;

@@ -1,5 +1,6 @@
 //! The data directories of a running server. They are opened once and locked, and unfinished files are removed.
 
+use std::collections::HashSet;
 use std::fs;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::MetadataExt;
@@ -7,17 +8,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::fs::OFlags;
-use zkd_core::database::storage::log_files::LogFile;
+use zkd_core::database::storage::log_files::{LogFile, list_logs};
 use zkd_core::database::storage::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
 use zkd_core::database::storage::{Dir, Disk};
 use zkd_core::files::replacement::refuse_interrupted_swap;
 use zkd_core::files::{DiskSpace, ServerDisk, VERSION_DIR, remove_unfinished_files};
 
 use super::atomic_file::{NewFile, replace};
-use super::data_directory::{DataDirectory, LockResult, OwnFiles, Writer, are_same, lock};
+use super::data_directory::{DataDirectory, LockResult, are_same, lock};
 use super::direct_io::PieceSize;
 use super::directory::Directory;
-use super::file_stamp::identity_of;
+use super::file_stamp::{FileStamp, identity_of};
 use super::own_files::{create_directory, create_subdirectory, open_unshared};
 use super::read_ahead::PrefetchingReader;
 use super::snapshot_reserve::{SnapshotReserve, SpendingWriter};
@@ -142,27 +143,58 @@ impl RealDisk {
         self.logs.restore()
     }
 
-    /// The complete snapshots, and who has written them.
+    /// The stamps of the snapshots and logs that this server takes for its own. Some may be gone.
+    #[must_use]
+    pub fn own_stamps(&self) -> HashSet<FileStamp> {
+        self.snapshots.own_stamps().into_iter().chain(self.logs.own_stamps()).collect()
+    }
+
+    /// The complete snapshots that another program has written since the start.
     ///
     /// # Errors
     /// If the directory cannot be listed.
-    pub fn snapshot_writers(&self) -> io::Result<Vec<(Writer, SnapshotFile)>> {
-        let mut snapshots = list_snapshots(self)?;
-        snapshots.retain(|file| looks_complete(self, file).unwrap_or(true));
-        Ok(snapshots.into_iter().map(|file| (self.snapshots.writer_of(&file.name), file)).collect())
+    pub fn foreign_snapshots(&self) -> io::Result<Vec<(SnapshotFile, FileStamp)>> {
+        let mut foreign = Vec::new();
+        for file in list_snapshots(self)? {
+            if let Some(stamp) = self.snapshots.foreign_stamp(&file.name)
+                && looks_complete(self, &file).unwrap_or(true)
+            {
+                foreign.push((file, stamp));
+            }
+        }
+        Ok(foreign)
     }
 
-    /// Leaves both `version-2` directories to the data that somebody has put there, and continues beside them. The files
-    /// `records` go along, whoever has written them.
+    /// The logs with a txn that another program has written since the start.
     ///
     /// # Errors
-    /// File system errors.
-    pub fn give_way(&self, own_files: OwnFiles, records: &[&str]) -> io::Result<()> {
-        if are_same(&self.snapshots, &self.logs)? {
-            return self.snapshots.give_way(&[&self.snapshots, &self.logs], own_files, records);
-        }
-        self.logs.give_way(&[&self.logs], own_files, records)?;
-        self.snapshots.give_way(&[&self.snapshots], own_files, records)
+    /// If the directory cannot be listed.
+    pub fn foreign_logs(&self) -> io::Result<Vec<FileStamp>> {
+        let logs = list_logs(self)?;
+        let foreign = logs.iter().filter_map(|log| self.logs.foreign_stamp(&log.name));
+        Ok(foreign.filter(FileStamp::is_log_with_txn).collect())
+    }
+
+    /// Leaves both `version-2` directories to the data that somebody has put there, and continues beside them. The server's snapshots
+    /// and logs go along, except those in `staying`. So do the files `records`, whoever has written them.
+    ///
+    /// # Errors
+    /// File system errors. They are a [`conflict`](DataDirectory::conflict), because more files of this server would undo the restore.
+    pub fn give_way(&self, staying: &HashSet<FileStamp>, records: &[&str]) -> io::Result<()> {
+        let leave = || {
+            if are_same(&self.snapshots, &self.logs)? {
+                return self.snapshots.give_way(&[&self.snapshots, &self.logs], staying, records);
+            }
+            self.logs.give_way(&[&self.logs], staying, records)?;
+            self.snapshots.give_way(&[&self.snapshots], staying, records)
+        };
+        leave().inspect_err(|error| {
+            self.logs.note_conflict(format!(
+                "other data have taken the place of this server's files in {}, and it cannot move its own files aside ({error}); \
+                 if you are restoring a backup, repeat the whole restore",
+                **self.snapshots
+            ));
+        })
     }
 
     /// The directory in which the [`LogWriter`](super::LogWriter) writes.
@@ -278,7 +310,7 @@ impl Disk for RealDisk {
         self.logs.check_newest_log()?;
         let dir = self.dir(dir);
         dir.facts(name)?;
-        let file = match open_unshared(dir, name, size) {
+        let file = match self.logs.while_changing(name, || open_unshared(dir, name, size)) {
             // Serving comes before a linked copy, which loses only what this server has found to be torn or uncommitted.
             Err(error) if is_out_of_space(&error) => dir.open_to_change(name)?,
             opened => opened?,

@@ -228,8 +228,8 @@ impl Server {
             failure = self.failures.recv() => {
                 let failure = failure.unwrap_or_else(|| "the event loop has exited".to_owned());
                 // That ends the log thread too.
-                let overwritten = self.files.disk.log_dir().overwritten_log();
-                Err(overwritten.map_or(ServerError::Failed(failure), ServerError::Displaced))
+                let conflict = self.files.disk.log_dir().conflict();
+                Err(conflict.map_or(ServerError::Failed(failure), ServerError::Displaced))
             }
             Ok(reason) = &mut self.displaced => self.stop(Some(reason)).await,
             () = asked_to_stop => self.stop(None).await,

@@ -68,8 +68,8 @@ impl DiskWatcher {
     }
 
     fn reason_to_stop(&self) -> Option<String> {
-        if let Some(overwritten) = self.disk.log_dir().overwritten_log() {
-            return Some(overwritten);
+        if let Some(conflict) = self.disk.log_dir().conflict() {
+            return Some(conflict);
         }
         if !self.is_standalone {
             return None;
@@ -92,7 +92,7 @@ impl DiskWatcher {
             self.listed = Instant::now();
         }
         let moved = self.displaced.as_ref().map(|found| found.reason.clone());
-        let displacement = disk.log_dir().overwritten_log().or(moved);
+        let displacement = disk.log_dir().conflict().or(moved);
         figures.publish(Measurement { spaces, listing, displacement });
     }
 

@@ -145,10 +145,8 @@ impl FileWatcher {
                 return false;
             }
         }
-        if let Err(error) = self.restore_watch.check(&self.files.disk, &self.files.needed) {
-            tracing::debug!(%error, "cannot check for restored files, or give way to them");
-        }
-        // If the newest log was overwritten, the files are now those of another database, and the server stops.
+        let checked = self.restore_watch.check(&self.files.disk, &self.files.needed);
+        // The files are now those of another database, and the server stops.
         if self.files.disk.log_dir().check_newest_log().is_err() {
             return false;
         }
@@ -156,7 +154,7 @@ impl FileWatcher {
             tracing::debug!(%error, "cannot update the files about a suspect tree");
         }
         let unrestored = self.restore_kept_files();
-        let Ok(missing) = self.files.needed.find_missing(&*self.files.disk) else { return false };
+        let Ok(missing) = checked else { return false };
         if missing.is_none() {
             self.files.needed.remove_emptied_logs(&*self.files.disk);
         }
