@@ -310,11 +310,8 @@ impl Disk for RealDisk {
         self.logs.check_newest_log()?;
         let dir = self.dir(dir);
         dir.facts(name)?;
-        let file = match self.logs.while_changing(name, || open_unshared(dir, name, size)) {
-            // Serving comes before a linked copy, which loses only what this server has found to be torn or uncommitted.
-            Err(error) if is_out_of_space(&error) => dir.open_to_change(name)?,
-            opened => opened?,
-        };
+        // If the disk has no room for a copy of a linked file, this fails. The link may be somebody's only backup.
+        let file = self.logs.while_changing(name, || open_unshared(dir, name, size))?;
         file.set_len(size)?;
         file.sync_all()
     }
