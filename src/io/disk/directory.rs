@@ -120,7 +120,7 @@ impl Directory {
     pub fn is_removed(&self) -> bool {
         match self.metadata() {
             Ok(metadata) => metadata.nlink() == 0 || self.is_dead(),
-            Err(error) => Errno::from_io_error(&error) == Some(Errno::STALE),
+            Err(error) => is_gone(&error),
         }
     }
 
@@ -128,7 +128,7 @@ impl Directory {
     fn is_dead(&self) -> bool {
         match self.open_with(".", DIRECTORY, Mode::empty()) {
             Ok(listing) => is_unlistable_as_removed(&listing),
-            Err(error) => error.kind() == io::ErrorKind::NotFound,
+            Err(error) => is_gone(&error),
         }
     }
 
@@ -171,7 +171,7 @@ impl Directory {
 
     /// Whether there is certainly no such entry.
     pub fn lacks(&self, name: &str) -> bool {
-        self.entry_facts(name).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        self.entry_facts(name).is_err_and(|error| is_gone(&error))
     }
 
     /// Opens a file for reading.
@@ -266,6 +266,11 @@ impl fmt::Display for Directory {
 /// Flushes a directory that does not belong to a running server.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     Directory::open(dir)?.sync()
+}
+
+/// Whether an error says that an open file or directory has been removed. NFS reports `ESTALE`, and FUSE either of the two.
+fn is_gone(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::NOENT | Errno::STALE))
 }
 
 pub(super) fn parent(path: &Path) -> &Path {

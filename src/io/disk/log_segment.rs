@@ -100,6 +100,8 @@ pub(super) trait LogDir: Send {
     fn sync(&mut self) -> io::Result<()>;
     /// How many more bytes the log may take on its volume.
     fn room(&mut self) -> u64;
+    /// Whether there is certainly no such file.
+    fn lacks(&mut self, name: &str) -> bool;
 }
 
 /// An open log file.
@@ -142,7 +144,12 @@ impl LogSegments {
 
     /// Writes and flushes a batch. Creates a file if none is open.
     pub(super) fn append(&mut self, batch: &LogBatch) -> Result<(), BatchError> {
-        let appended = self.try_append(batch);
+        let mut appended = self.try_append(batch);
+        if matches!(appended, Err(BatchError::Failed(_)))
+            && self.open.take_if(|open| open.is_removed(&mut *self.dir)).is_some()
+        {
+            appended = self.try_append(batch);
+        }
         self.was_full = appended.is_err();
         appended
     }
@@ -194,15 +201,10 @@ impl LogSegments {
             // No txn of this file was acknowledged. It is replaced by the next file of this name, or removed at the
             // next start.
             Some(Segment { published: false, .. }) | None => Ok(()),
-            Some(mut segment) => {
-                if segment.end < segment.size {
-                    segment.cut_to_last_record()?;
-                }
-                if self.force_sync {
-                    segment.out.sync().map_err(failed("flush", &segment.name))?;
-                }
-                Ok(())
-            }
+            Some(mut segment) => match segment.close(self.force_sync) {
+                Err(_) if segment.is_removed(&mut *self.dir) => Ok(()),
+                closed => closed,
+            },
         }
     }
 
@@ -238,6 +240,22 @@ impl Segment {
         // Under its final name it would briefly be a log without a header. Apache 3.8 does not start with such a file.
         let out = dir.create(&temporary_name(&name)).map_err(full_or_failed("create", &name))?;
         Ok(Self { out, name, published: false, end: 0, size: 0 })
+    }
+
+    /// Whether another program has removed the file. On FUSE and NFS it cannot be used any more then. That is no failed disk: the log
+    /// continues in a new file, and the server replaces the removed txns by a snapshot.
+    fn is_removed(&self, dir: &mut dyn LogDir) -> bool {
+        dir.lacks(&temporary_name(&self.name)) && dir.lacks(&self.name)
+    }
+
+    fn close(&mut self, force_sync: bool) -> Result<(), BatchError> {
+        if self.end < self.size {
+            self.cut_to_last_record()?;
+        }
+        if force_sync {
+            self.out.sync().map_err(failed("flush", &self.name))?;
+        }
+        Ok(())
     }
 
     /// By how many bytes the file has to grow for this batch. `None` if it is large enough.

@@ -365,6 +365,10 @@ impl LogDir for Faulty {
         state.room = room.map(|room| room + state.purged_per_look);
         room.unwrap_or(1 << 40)
     }
+
+    fn lacks(&mut self, name: &str) -> bool {
+        !self.state().files.contains_key(name)
+    }
 }
 
 impl OpenLogFile for FaultyOut {

@@ -30,6 +30,9 @@ const UNCOPIED_BYTES_MIN: usize = 4 * BLOCK_BYTES;
 /// and a round trip on a network volume. So it pauses for this many times as long as the last check took.
 const CHECK_PAUSE_FACTOR: u32 = 100;
 const CHECK_PAUSE_MAX: Duration = Duration::from_millis(100);
+/// How long a new log waits for a directory that was removed. The server looks for that at least every 5 s, and creates it again.
+const DIRECTORY_WAIT: Duration = Duration::from_secs(6);
+const DIRECTORY_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A real directory.
 pub(super) struct RealLogDir {
@@ -41,6 +44,18 @@ pub(super) struct RealLogDir {
 impl RealLogDir {
     pub(super) const fn new(dir: Arc<DataDirectory>, direct: bool) -> Self {
         Self { dir, direct }
+    }
+
+    /// A failure would stop the server, whose memory has the only copy of the data if the directory was removed.
+    fn create_when_possible(&self, name: &str) -> io::Result<File> {
+        if let Ok(file) = create_file(&self.dir, name) {
+            return Ok(file);
+        }
+        let began = Instant::now();
+        while self.dir.is_removed() && began.elapsed() < DIRECTORY_WAIT {
+            std::thread::sleep(DIRECTORY_CHECK_INTERVAL);
+        }
+        create_file(&self.dir, name)
     }
 
     /// Returns `None` if the file is written through the page cache.
@@ -62,7 +77,7 @@ impl RealLogDir {
 
 impl LogDir for RealLogDir {
     fn create(&mut self, name: &str) -> io::Result<Box<dyn OpenLogFile>> {
-        let file = LockableFile::from(create_file(&self.dir, name)?);
+        let file = LockableFile::from(self.create_when_possible(name)?);
         // The lock keeps `free_padding` away. If the file system has no locks, that function cannot get one either.
         let _if_supported = file.try_lock();
         let blocks = self.begin_direct_writes(&file)?;
@@ -79,6 +94,10 @@ impl LogDir for RealLogDir {
 
     fn room(&mut self) -> u64 {
         self.dir.volume().room()
+    }
+
+    fn lacks(&mut self, name: &str) -> bool {
+        self.dir.lacks(name)
     }
 }
 

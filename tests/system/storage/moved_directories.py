@@ -12,6 +12,7 @@ import ctypes
 import itertools
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -218,6 +219,36 @@ def check_deletion_on_an_overlay(binary: str, work: Path) -> str:
     return "a directory that is deleted from an overlay is written again"
 
 
+def check_deletion_on_fuse(binary: str, work: Path) -> str:
+    """With hard_remove, every call on a removed file or directory fails, even through a handle that was open before."""
+    if not shutil.which("bindfs") or not os.path.exists("/dev/fuse"):
+        return "the deletion on FUSE is left out: it needs bindfs and /dev/fuse"
+    for number, (is_busy, removes_directory) in enumerate(itertools.product((False, True), repeat=2)):
+        below, volume = work / f"below{number}", work / f"fuse{number}"
+        below.mkdir()
+        volume.mkdir()
+        run("bindfs", "-o", "hard_remove", below, volume)
+        try:
+            with Zkd(binary, data_dir=str(volume), extra={"preAllocSize": "64"}) as server, contextlib.ExitStack() as load:
+                names = load.enter_context(writing(server.port))
+                if not is_busy:
+                    load.close()
+                server.signal(signal.SIGSTOP)
+                os.waitid(os.P_PID, server.pid, os.WSTOPPED)
+                run("find", volume / "version-2", "-mindepth", 0 if removes_directory else 1, "-delete")
+                server.signal(signal.SIGCONT)
+                wait_until(lambda server=server: "the files are complete again" in server.log_text(), "the files are not written again")
+                with Client(server.port) as client:
+                    client.create("/later")
+                load.close()
+                assert server.stop() == 0
+                with Client(server.start().port) as client:
+                    assert set(client.children("/")) >= {"later", *names}
+        finally:
+            run("umount", "--lazy", volume)
+    return "files and directories that are deleted from FUSE are written again, with and without writes meanwhile"
+
+
 def check_hung_volume(binary: str, _work: Path) -> str:
     """A FUSE mount that nobody serves answers no call."""
     libc = ctypes.CDLL(None, use_errno=True)
@@ -249,7 +280,7 @@ def main() -> int:
     args = argument_parser(__doc__, with_parts=True).parse_args()
     enter_mount_namespace()
     parts = {"displaced": check_all_displacements, "harmless": check_harmless_changes, "overlay": check_deletion_on_an_overlay,
-             "hung": check_hung_volume}
+             "fuse": check_deletion_on_fuse, "hung": check_hung_volume}
     with tempfile.TemporaryDirectory() as work:
         # An overlay needs a file system below it that is no overlay itself.
         run("mount", "-t", "tmpfs", "tmpfs", work)
