@@ -1,14 +1,17 @@
 //! Keeps `lastLoggedZxid`, `flushedZxid` and `committedZxid` up to date. They tell the next start how far this server has logged and
 //! committed, so that it notices missing txns. Neither the log nor the peer ever waits for them.
 //!
-//! All are lower bounds, so a failed write loses a check and no data. `lastLoggedZxid` is replaced rarely, in both data directories.
-//! The other two follow the log closely, and `flushedZxid` exists only until an orderly stop.
+//! All are lower bounds, so a failed write loses a check and no data. The server goes on without them, unless the error shows that
+//! the disk has failed. `lastLoggedZxid` is replaced rarely, in both data directories. The other two follow the log closely, and
+//! `flushedZxid` exists only until an orderly stop.
 
 use std::io;
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
+use rustix::io::Errno;
 use tracing::warn;
 
 use super::committed_zxid::{COMMITTED_FILE, flush_committed, write_committed};
@@ -32,6 +35,8 @@ pub(super) struct Progress {
     committed: AtomicI64,
     /// Held while a file is written and while the log is truncated: no file may name txns that were truncated.
     writing: Mutex<()>,
+    /// The first error that has shown a failed disk.
+    failure: OnceLock<String>,
 }
 
 /// The zxids for `flushedZxid` and `committedZxid`.
@@ -44,6 +49,28 @@ struct Zxids {
 impl Progress {
     fn zxids(&self) -> Zxids {
         Zxids { durable: Zxid(self.durable.load(Relaxed)), committed: Zxid(self.committed.load(Relaxed)) }
+    }
+
+    /// Notes a failed disk, if the result of writing the file `name` shows one. Returns any other error.
+    fn note_result(&self, name: &str, written: io::Result<()>) -> Option<io::Error> {
+        let error = written.err()?;
+        if !shows_failed_disk(&error) {
+            return Some(error);
+        }
+        self.failure.get_or_init(|| format!("cannot write {name}: {error}"));
+        None
+    }
+}
+
+/// Whether the device or its file system is broken. A full volume, a lack of permissions and a removed directory are not that.
+fn shows_failed_disk(error: &io::Error) -> bool {
+    match Errno::from_io_error(error) {
+        // After an error of its own, a file system makes itself read-only. `ENOTCONN`: the daemon of a FUSE volume has died.
+        Some(Errno::IO | Errno::NXIO | Errno::NODEV | Errno::ROFS | Errno::NOTCONN) => true,
+        // Damaged metadata, a wrong checksum, and the block layer's errors for a bad medium or target.
+        #[cfg(target_os = "linux")]
+        Some(Errno::UCLEAN | Errno::BADMSG | Errno::NODATA | Errno::REMOTEIO | Errno::NOLINK) => true,
+        _ => false,
     }
 }
 
@@ -73,16 +100,17 @@ impl ProgressRecorder {
     /// Writes and flushes what is due. Returns when the next step is needed even if the server makes no progress.
     pub fn step(&mut self, files: &ServerFiles<impl SharedDisk>, now: Instant) -> Option<Instant> {
         let disk = &*files.disk;
-        let writing = files.progress.writing.lock();
-        let zxids = files.progress.zxids();
-        // A warning for `flushedZxid` would repeat ten times a second. The next write of `lastLoggedZxid` logs a failed disk.
+        let progress = &files.progress;
+        let writing = progress.writing.lock();
+        let zxids = progress.zxids();
+        // A warning for `flushedZxid` would repeat ten times a second. The next write of `lastLoggedZxid` logs one.
         if zxids.durable != self.written.durable {
-            let _may_fail = write_flushed(disk, zxids.durable);
+            progress.note_result(FLUSHED_FILE, write_flushed(disk, zxids.durable));
         }
         if zxids.committed != self.written.committed {
-            let written = write_committed(disk, zxids.committed);
-            let has_failed_before = std::mem::replace(&mut self.has_failed, written.is_err());
-            if !has_failed_before && let Err(error) = written {
+            let error = progress.note_result(COMMITTED_FILE, write_committed(disk, zxids.committed));
+            let has_failed_before = std::mem::replace(&mut self.has_failed, error.is_some());
+            if !has_failed_before && let Some(error) = error {
                 warn!(
                     %error,
                     file = %disk.describe(Dir::Snapshots, COMMITTED_FILE),
@@ -100,10 +128,10 @@ impl ProgressRecorder {
             return Some(self.flush_at);
         }
         if zxids.durable != self.flushed.durable {
-            let _may_fail = disk.sync_file(Dir::Logs, FLUSHED_FILE);
+            progress.note_result(FLUSHED_FILE, disk.sync_file(Dir::Logs, FLUSHED_FILE));
         }
         if zxids.committed != self.flushed.committed {
-            let _may_fail = flush_committed(disk);
+            progress.note_result(COMMITTED_FILE, flush_committed(disk));
         }
         self.flushed = zxids;
         self.flush_at = now + FLUSH_INTERVAL;
@@ -132,12 +160,18 @@ impl<D: SharedDisk> ServerFiles<D> {
         self.progress.committed.fetch_max(zxid.0, Relaxed) < zxid.0
     }
 
-    /// Writes `lastLoggedZxid` and `flushedZxid`. If that fails, the server continues, but its next start may not detect missing logs.
+    /// Why the server must stop, if a write of one of these files has shown that a disk has failed.
+    pub fn record_failure(&self) -> Option<&str> {
+        self.progress.failure.get().map(String::as_str)
+    }
+
+    /// Writes `lastLoggedZxid` and `flushedZxid`. If that fails, the next start may not detect missing logs.
     pub fn write_last_logged(&self) {
         let _one_at_a_time = self.progress.writing.lock();
         let durable = self.progress.zxids().durable;
-        let _logged_below = write_flushed(&*self.disk, durable);
-        if let Err(error) = write_last_logged(&*self.disk, durable, &self.config.data_log_dir) {
+        self.progress.note_result(FLUSHED_FILE, write_flushed(&*self.disk, durable));
+        let written = write_last_logged(&*self.disk, durable, &self.config.data_log_dir);
+        if let Some(error) = self.progress.note_result(LAST_LOGGED_FILE, written) {
             warn!(
                 "cannot write {LAST_LOGGED_FILE}: {error}; until it is written, a start may not notice that logs are missing"
             );
@@ -150,10 +184,11 @@ impl<D: SharedDisk> ServerFiles<D> {
         let disk = &*self.disk;
         // Nothing is truncated. This excludes the recorder, and leaves it no zxid for `flushedZxid`.
         self.while_truncating(|| {
-            let _may_fail = disk.remove(Dir::Logs, FLUSHED_FILE);
+            self.progress.note_result(FLUSHED_FILE, disk.remove(Dir::Logs, FLUSHED_FILE));
             let committed = self.progress.zxids().committed;
             if committed > Zxid::ZERO {
-                let _lower_bound = write_committed(disk, committed).and_then(|()| flush_committed(disk));
+                let written = write_committed(disk, committed).and_then(|()| flush_committed(disk));
+                self.progress.note_result(COMMITTED_FILE, written);
             }
         });
     }
@@ -181,5 +216,25 @@ impl<D: SharedDisk> ServerFiles<D> {
         let _one_at_a_time = self.progress.writing.lock();
         self.progress.durable.store(0, Relaxed);
         truncate()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_error_of_the_device_is_a_failed_disk() {
+        let is_failure = |errno: Errno| {
+            let progress = Progress::default();
+            let other_error = progress.note_result(COMMITTED_FILE, Err(errno.into()));
+            assert_eq!(other_error.is_none(), progress.failure.get().is_some());
+            other_error.is_none()
+        };
+        assert!(is_failure(Errno::IO) && is_failure(Errno::ROFS));
+        for errno in [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::ACCESS, Errno::NOENT, Errno::STALE, Errno::INVAL]
+        {
+            assert!(!is_failure(errno), "{errno}");
+        }
     }
 }

@@ -6,12 +6,13 @@
 use std::fs::{File, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Once, OnceLock};
 use std::{fmt, io};
 
 use parking_lot::RwLock;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, Stat, linkat, mkdirat, openat, renameat, statat, unlinkat};
 use rustix::io::{Errno, retry_on_intr};
+use zkd_core::database::storage::disk::is_full;
 
 use super::file_lock::LockableFile;
 use super::volume::Volume;
@@ -26,6 +27,8 @@ pub struct Directory {
     handle: Arc<RwLock<Arc<LockableFile>>>,
     /// It is never handed out, so that no file can be reached through it.
     path: Arc<Path>,
+    /// Why a flush has failed, if the disk is at fault.
+    failure: Arc<OnceLock<String>>,
 }
 
 /// What a directory knows of a file without opening it.
@@ -76,7 +79,7 @@ impl Directory {
     }
 
     fn new(handle: File, path: &Path) -> Self {
-        Self { handle: Arc::new(RwLock::new(Arc::new(handle.into()))), path: path.into() }
+        Self { handle: Arc::new(RwLock::new(Arc::new(handle.into()))), path: path.into(), failure: Arc::default() }
     }
 
     pub(super) fn handle(&self) -> Arc<LockableFile> {
@@ -94,7 +97,7 @@ impl Directory {
 
     /// This directory under the path of `other`, which leads to it as well.
     pub(super) fn also_named(&self, other: &Self) -> Self {
-        Self { handle: Arc::clone(&self.handle), path: Arc::clone(&other.path) }
+        Self { path: Arc::clone(&other.path), ..self.clone() }
     }
 
     /// Makes this value and its clones stand for `new`, which has taken the place of a removed directory.
@@ -239,7 +242,7 @@ impl Directory {
     pub fn sync(&self) -> io::Result<()> {
         static WARNED: Once = Once::new();
         let is_unsupported = |error: &io::Error| {
-            matches!(Errno::from_io_error(error), Some(Errno::INVAL | Errno::OPNOTSUPP | Errno::BADF))
+            matches!(Errno::from_io_error(error), Some(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOSYS | Errno::BADF))
         };
         match self.handle().sync_all() {
             Err(error) if is_unsupported(&error) => {
@@ -251,8 +254,19 @@ impl Directory {
                 });
                 Ok(())
             }
+            Err(error) if !is_full(&error) && !is_gone(&error) => {
+                self.failure.get_or_init(|| format!("cannot flush the directory {self}: {error}"));
+                Err(error)
+            }
             synced => synced,
         }
+    }
+
+    /// Why [`sync`](Self::sync) has failed, unless the volume was only full or the directory removed. A later flush may succeed
+    /// without writing what that one has lost, so a server must stop.
+    #[must_use]
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.get().map(String::as_str)
     }
 }
 
@@ -289,7 +303,8 @@ mod tests {
         let dir = Path::new("/proc/self");
         let refused = File::open(dir).and_then(|dir| dir.sync_all()).expect_err("there is nothing to flush");
         assert_eq!(Errno::from_io_error(&refused), Some(Errno::INVAL));
-        assert!(sync_dir(dir).is_ok());
+        let opened = Directory::open(dir).expect("opens");
+        assert!(opened.sync().is_ok() && opened.failure().is_none());
         assert!(sync_dir(Path::new("/proc/self/nothing")).is_err());
     }
 

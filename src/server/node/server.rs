@@ -37,7 +37,7 @@ use super::files::file_queue::FileQueue;
 use super::files::log_files::{LogFiles, log_reports};
 use super::files::member_files::MemberFiles;
 use super::files::server_data::ServerData;
-use super::integrity::disk_watch::watch_disks;
+use super::integrity::disk_watch::{disk_failure, watch_disks};
 use super::integrity::file_watch::FileWatch;
 use super::integrity::scrubber::start_scrubbing;
 use super::memory::memory_watch::watch_memory;
@@ -119,7 +119,7 @@ impl Server {
         let election_port = ensemble_ports.as_ref().map(EnsemblePorts::election_port);
         let mut view = server_view(settings, started_at, &data, metrics, clock, &event_loop, tls_keys.all());
         view.info.admin_url = http_ports.admin_url();
-        let displaced = watch_disks(settings, &data.files.disk, &view.disks)?;
+        let displaced = watch_disks(settings, &data.files, &view.disks, failure_sender.downgrade())?;
         announce(&view);
         watch_oracle(settings, &view.clock, &event_loop)?;
         let log_reports = log_reports(settings, &view, &data, &event_loop, &failure_sender);
@@ -253,6 +253,9 @@ impl Server {
         let missing = self.files.needed.missing.lock().clone();
         if let Some(reason) = displaced.or_else(|| self.view.disks.displacement()) {
             return Err(ServerError::Displaced(with_whereabouts(reason, &self.files.disk, missing.as_deref())));
+        }
+        if let Some(failure) = disk_failure(&self.files) {
+            return Err(ServerError::Failed(failure));
         }
         if let Some(file) = missing {
             return Err(ServerError::Failed(format!(

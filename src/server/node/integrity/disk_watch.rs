@@ -3,18 +3,22 @@
 //! A server writes only into the directories that it has opened. If their paths come to lead elsewhere, it would go on
 //! acknowledging writes that its next start cannot find. So a standalone server stops. A member goes on, and is reported: it can
 //! get those writes from a leader, but not if the same change on every host has stopped all members at once.
+//!
+//! The thread also stops the server if a disk has failed in work that no write waits for.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
+use zkd_core::database::storage::Dir;
 use zkd_core::database::storage::log_files::LogFile;
 use zkd_core::database::storage::snapshot_files::SnapshotFile;
-use zkd_io::disk::{DataDirectory, DiskSpace, FileFacts, PathTarget, RealDisk};
+use zkd_io::disk::{DataDirectory, DiskSpace, FileFacts, PathTarget};
 
 use crate::admin::{DiskFigures, ListedSnapshot, Listing, Measurement, Spaces};
 use crate::node::config::settings::ServerSettings;
+use crate::node::files::RealFiles;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How often the directories are listed although no report asks for it.
@@ -22,14 +26,17 @@ const LISTING_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a path may lead elsewhere. To mount a volume again, or to replace a link, takes two steps.
 const DISPLACED_MAX: Duration = Duration::from_secs(5);
 
-/// Measures once, and starts the thread. The result gets the reason if the server has to stop.
+/// Measures once, and starts the thread. The result gets the reason if the server has to stop because its files are displaced,
+/// and `failures` if a disk has failed.
 pub(crate) fn watch_disks(
     settings: &ServerSettings,
-    disk: &Arc<RealDisk>,
+    files: &Arc<RealFiles>,
     figures: &Arc<DiskFigures>,
+    failures: mpsc::WeakSender<String>,
 ) -> io::Result<oneshot::Receiver<String>> {
     let is_standalone = settings.ensemble.is_none();
-    let mut watcher = DiskWatcher { disk: Arc::clone(disk), is_standalone, listed: Instant::now(), displaced: None };
+    let mut watcher =
+        DiskWatcher { files: Arc::clone(files), failures, is_standalone, listed: Instant::now(), displaced: None };
     watcher.measure(figures, true);
     let (stop, must_stop) = oneshot::channel();
     let figures = Arc::downgrade(figures);
@@ -37,8 +44,17 @@ pub(crate) fn watch_disks(
     Ok(must_stop)
 }
 
+/// Why the server must stop as after a failed write of its log, if a directory or a record of its progress could not be written.
+pub(crate) fn disk_failure(files: &RealFiles) -> Option<String> {
+    let dirs = [Dir::Snapshots, Dir::Logs, Dir::DataRoot, Dir::LogRoot];
+    let failed_flush = dirs.into_iter().find_map(|dir| files.disk.dir(dir).failure());
+    let reason = failed_flush.or_else(|| files.record_failure())?;
+    Some(format!("the disk of dataDir or dataLogDir has failed: {reason}"))
+}
+
 struct DiskWatcher {
-    disk: Arc<RealDisk>,
+    files: Arc<RealFiles>,
+    failures: mpsc::WeakSender<String>,
     is_standalone: bool,
     listed: Instant,
     displaced: Option<Displacement>,
@@ -58,6 +74,12 @@ impl DiskWatcher {
         let mut stop = Some(stop);
         while let Some(figures) = figures.upgrade() {
             let is_asked = figures.begin_after(INTERVAL);
+            // This comes first, because a failed disk may not answer any more.
+            if let Some(failure) = disk_failure(&self.files)
+                && let Some(failures) = self.failures.upgrade()
+            {
+                let _already_failed = failures.try_send(failure);
+            }
             self.measure(&figures, is_asked || self.listed.elapsed() >= LISTING_INTERVAL);
             if let Some(reason) = self.reason_to_stop()
                 && let Some(stop) = stop.take()
@@ -68,7 +90,7 @@ impl DiskWatcher {
     }
 
     fn reason_to_stop(&self) -> Option<String> {
-        if let Some(conflict) = self.disk.log_dir().conflict() {
+        if let Some(conflict) = self.files.disk.log_dir().conflict() {
             return Some(conflict);
         }
         if !self.is_standalone {
@@ -80,7 +102,7 @@ impl DiskWatcher {
     }
 
     fn measure(&mut self, figures: &DiskFigures, lists: bool) {
-        let disk = Arc::clone(&self.disk);
+        let disk = Arc::clone(&self.files.disk);
         let snapshots = WatchedDirectory::new(disk.snapshot_dir(), figures);
         let logs = WatchedDirectory::new(disk.log_dir(), figures);
         let spaces = Spaces { snapshots: snapshots.space(), logs: logs.space() };
