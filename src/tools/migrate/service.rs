@@ -1,10 +1,11 @@
 //! Compares zkd's systemd service with how Apache runs, and finds the directives that the service lacks.
 
 use std::collections::BTreeSet;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use zkd_core::config::Config;
+use zkd_io::disk::VERSION_DIR;
+use zkd_io::platform::read_kernel_file;
 
 use super::access::UsedPath;
 use super::accounts::{Account, group_id, group_name, user_name};
@@ -158,17 +159,10 @@ impl Takeover<'_> {
         if self.subject != Subject::Apache {
             return;
         }
-        let device = |path: &Path| Some(path.metadata().ok()?.dev());
-        let named = own.list(MOUNTS);
-        let awaited = named.iter().map(String::as_str).chain(ALWAYS_MOUNTED);
-        let awaited: Vec<_> = awaited.map(Path::new).map(device).collect();
-        for dir in [&config.data_dir, config.log_dir()] {
-            if let Ok(dir) = dir.canonicalize()
-                && !awaited.contains(&device(&dir))
-            {
-                let problem = format!("at boot, {} would not wait for the disk of {}", own.name, dir.display());
-                findings.add(problem, [format!("{MOUNTS}={}", unit_word(&dir.to_string_lossy()))]);
-            }
+        let mounts = read_kernel_file("/proc/self/mountinfo").unwrap_or_default();
+        for place in unawaited_places(&[&config.data_dir, config.log_dir()], own.list(MOUNTS), &mounts) {
+            let problem = format!("at boot, {} would not wait for the disk of {}", own.name, place.display());
+            findings.add(problem, [format!("{MOUNTS}={}", unit_word(&place.to_string_lossy()))]);
         }
     }
 
@@ -288,6 +282,29 @@ impl Takeover<'_> {
     }
 }
 
+/// The paths that a unit must add to those that it has `named` in `RequiresMountsFor`, so that it finds the databases in `dirs`.
+/// `mounts` has the format of /proc/self/mountinfo.
+///
+/// systemd follows no links there: it waits for the mounts whose mount points are a prefix of a path as it is written. A server
+/// also needs the mounts that hold the links on the way.
+fn unawaited_places(dirs: &[&Path], named: Vec<String>, mounts: &str) -> Vec<PathBuf> {
+    let points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
+    let points: Vec<PathBuf> = points.map(|point| point.replace("\\040", " ").replace("\\134", "\\").into()).collect();
+    let mut awaited: Vec<_> = named.into_iter().map(PathBuf::from).chain(ALWAYS_MOUNTED.map(PathBuf::from)).collect();
+    let mut unawaited = Vec::new();
+    let paths = dirs.iter().flat_map(|dir| [dir.to_path_buf(), dir.join(VERSION_DIR)]);
+    for used in paths.filter_map(|path| UsedPath::find(&path)) {
+        for place in used.places() {
+            let mut needed = points.iter().filter(|point| place.starts_with(point));
+            if needed.any(|point| !awaited.iter().any(|path| path.starts_with(point))) {
+                awaited.push(place.clone());
+                unawaited.push(place.clone());
+            }
+        }
+    }
+    unawaited
+}
+
 /// `None` if the user is unknown.
 fn account_of(unit: &ServiceUnit) -> Option<Account> {
     let mut account = unit.value("User").map_or(Some(Account::ROOT), Account::find)?;
@@ -328,5 +345,48 @@ fn check_sandbox(unit: &ServiceUnit, used: &BTreeSet<UsedPath>, findings: &mut F
                 lines,
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt::Write;
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn a_mount_is_awaited_only_through_a_path_without_links() {
+        let root = tempfile::tempdir().expect("a directory");
+        let root = root.path().canonicalize().expect("there");
+        for dir in ["disk/zk/version-2", "other", "plain/version-2", "split"] {
+            fs::create_dir_all(root.join(dir)).expect("creates");
+        }
+        for (link, target) in [
+            ("link", "disk/zk"),
+            ("other/link", "disk/zk"),
+            ("split/version-2", "disk/zk/version-2"),
+            ("near", "plain"),
+        ] {
+            symlink(root.join(target), root.join(link)).expect("links");
+        }
+        let lacking = |dir: &str, named: &[&str], points: &[&str]| {
+            let mut mounts = "1 1 8:1 / / rw - ext4 /dev/sda1 rw\n".to_owned();
+            for point in points {
+                writeln!(mounts, "2 1 8:1 /bound {} rw - ext4 /dev/sda1 rw", root.join(point).display()).expect("text");
+            }
+            let named = named.iter().map(|path| root.join(path).display().to_string()).collect();
+            let places = unawaited_places(&[&root.join(dir)], named, &mounts);
+            let places = places.iter().map(|place| place.strip_prefix(&root).expect("below").display().to_string());
+            places.collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(lacking("link", &["link"], &["disk"]), "disk/zk");
+        assert_eq!(lacking("split", &["split"], &["disk"]), "disk/zk/version-2");
+        assert_eq!(lacking("other/link", &["disk"], &["disk", "other"]), "other/link");
+        assert_eq!(lacking("plain", &["plain"], &["plain/version-2"]), "plain/version-2");
+        assert_eq!(lacking("link", &["disk"], &["disk"]), "");
+        assert_eq!(lacking("link", &["disk/zk"], &["disk"]), "");
+        assert_eq!(lacking("near", &[], &["disk"]), "");
     }
 }
