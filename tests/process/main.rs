@@ -65,6 +65,7 @@ mod reload;
 mod restart_checks;
 mod restore;
 mod restore_by_hand;
+mod samples;
 mod scripts;
 mod secure_clients;
 mod self_repair;
