@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
+from pathlib import Path
 
 from support import servers
 from support.client import Client, Refused
@@ -264,6 +265,48 @@ def purge_during_scrub(zkd: str) -> str:
     return "a scrub does not keep the space of a snapshot that is removed"
 
 
+def purge_of_a_mounted_file(zkd: str) -> str:
+    """As after `docker run -v FILE:FILE`. The directory is no tmpfs, because a real disk is where a purge could spare the flushes."""
+    with servers.Zkd(zkd, extra={"snapCount": "4", "preAllocSize": "64"}) as server, tempfile.NamedTemporaryFile() as mounted:
+        client = Client(server.port)
+        create_tree(client, 6)
+        before = set(files(server, "snapshot."))
+        wait_until(lambda: (client.set("/n0", b""), len(set(files(server, "snapshot.")) - before) > 5)[1], "expected more snapshots")
+        server.stop()
+        newer = sorted(set(files(server, "snapshot.")) - before, key=lambda name: int(name.split(".")[1], 16))
+        snapshot = Path(server.data_dir, "version-2", newer[1])
+        content = snapshot.read_bytes()
+        subprocess.run(["mount", "--bind", "-o", "ro", snapshot, mounted.name], check=True)
+        try:
+            server.extra.update(AUTOPURGE)
+            server.start()
+            wait_until(lambda: not snapshot.exists(), "expected a purge")
+            wait_until(lambda: not read_positions(server, snapshot.name + " (deleted)"), "expected that the server closes the file")
+            assert Path(mounted.name).read_bytes() == content, "the purge has changed the mounted snapshot"
+        finally:
+            subprocess.run(["umount", mounted.name], check=True)
+    return "a purged snapshot stays whole where it is mounted"
+
+
+def truncation_of_a_linked_log(zkd: str) -> str:
+    with volume(32) as path, servers.Zkd(zkd, data_dir=path, extra={"preAllocSize": "64"}) as server:
+        create_tree(Client(server.port), 4)
+        server.stop()
+        link, filler = Path(path, "backup"), Path(path, "filler")
+        link.hardlink_to(Path(path, "version-2", max(files(server, "log."), key=lambda name: int(name[4:], 16))))
+        torn = link.read_bytes() + bytes([0, 0, 0, 0, 1, 2, 3])
+        link.write_bytes(torn)
+        filler.write_bytes(bytes(shutil.disk_usage(path).free - len(torn) // 2))
+        logged = len(server.log_text())
+        server.launch()
+        wait_until(lambda: "No space left" in server.log_text()[logged:] or link.stat().st_size != len(torn), "expected an error")
+        server.stop()
+        filler.unlink()
+        assert Client(server.start().port).exists("/n7")
+        assert link.read_bytes() == torn, "the linked copy has changed"
+    return "a log with a hard link is truncated only once there is room for a copy"
+
+
 def btrfs(zkd: str) -> str:
     with open("/proc/filesystems") as known:
         if "btrfs" not in known.read() or not shutil.which("mkfs.btrfs") or not os.path.exists("/dev/loop-control"):
@@ -295,7 +338,7 @@ def btrfs(zkd: str) -> str:
 def main() -> int:
     args = argument_parser(__doc__, with_parts=True).parse_args()
     parts = (flooded_ensemble, two_volumes, filled_by_others, large_tree, without_autopurge, ensemble_without_autopurge,
-             leaders_snapshot, purge_during_scrub, btrfs)
+             leaders_snapshot, purge_during_scrub, purge_of_a_mounted_file, truncation_of_a_linked_log, btrfs)
     run_parts({part.__name__: part for part in parts}, args.only, os.path.abspath(args.zkd))
     return 0
 
