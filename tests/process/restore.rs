@@ -7,9 +7,10 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::{fs, thread};
 
+use zkd_client::CreateMode;
 use zkd_core::wire::ids::{Sid, Zxid};
 use zkd_core::wire::jute::JuteWrite;
-use zkd_core::wire::proto::{Acl, AclBytes, OPEN_ACL, OpCode, Perms, Stat};
+use zkd_core::wire::proto::{Acl, AclBytes, ErrorCode, OPEN_ACL, OpCode, Perms, Stat};
 use zkd_tools::common::offline::zoned_time;
 
 use crate::backup::with_admin;
@@ -103,33 +104,101 @@ fn every_znode_is_restored_as_a_client_had_seen_it() {
         assert!(expected.values().any(|(_, _, acl)| !acl.starts_with(OPEN_ACL.as_bytes())), "all ACLs are the same");
         assert_eq!(&found, expected, "after {zxid}");
     }
-    // The client has seen txns that were not restored, and continues its session all the same.
+    // The client has seen txns that were not restored. It is told that its session has ended, and not just disconnected.
     let mut restored = Server::new("");
     let (source, target, zxid) = (server.data_dir(), restored.config_file(), seen[0].0.to_string());
     succeed(&["restore", text(&source), "--zxid", &zxid, "--config", text(&target)]);
     restored.start();
-    client.reconnect(restored.client_address()).expect("its session is restored, too");
-    client.create("/new", "").expect("written");
+    assert_has_expired(&mut client, &restored);
+}
+
+fn assert_has_expired(client: &mut Client, server: &Server) {
+    assert_eq!(client.reconnect(server.client_address()), Err(ErrorCode::SESSION_EXPIRED));
 }
 
 #[test]
-fn the_operator_is_told_to_stop_lock_holders_if_they_can_resume_their_sessions() {
-    let mut server = Server::standalone("");
-    let mut holder = server.connect();
-    holder.create_with("/lock", "", EPHEMERAL, OPEN_ACL).expect("created");
-    assert!(server.stop().success());
-    let (data, config) = (server.data_dir(), server.config_file());
-    let advice = "stop the applications that use locks";
+fn a_restore_and_a_recovery_end_all_sessions_and_delete_only_their_znodes() {
+    for is_restore in [true, false] {
+        let mut server = Server::standalone("extendedTypesEnabled=true\nznode.container.checkIntervalMs=100\n");
+        let mut holder = server.connect();
+        for path in ["/app", "/app/kept", "/zookeeper/quota/app"] {
+            holder.create(path, "").expect("created");
+        }
+        holder.create("/zookeeper/quota/app/zookeeper_limits", "count=100,bytes=-1").expect("created");
+        holder.create("/zookeeper/quota/app/zookeeper_stats", "").expect("created");
+        let library = crate::export::client(&server);
+        library.create("/lease", None, CreateMode::PersistentWithTtl(3_600_000)).wait().expect("created");
+        library.create("/locks", None, CreateMode::Container).wait().expect("created");
+        library.create("/locks/lock", None, CreateMode::Ephemeral).wait().expect("created");
+        let usage = |client: &mut Client| client.get("/zookeeper/quota/app/zookeeper_stats").expect("there").0;
+        let usage_without_lock = usage(&mut holder);
+        holder.create_with("/app/lock", "mine", EPHEMERAL, OPEN_ACL).expect("created");
+        let before = holder.get("/app").expect("there").1;
+        assert!(server.stop().success());
 
-    let restore = ["restore", text(&data), "--config", text(&config), "--dry-run"];
-    let said = succeed(&restore);
-    assert!(said.contains(advice), "{said}");
-    let said = succeed(&["recover", "--config", text(&config), "--dry-run"]);
-    assert!(said.contains(advice), "{said}");
+        let (data, config) = (server.data_dir(), server.config_file());
+        let said = if is_restore {
+            succeed(&["restore", text(&data), "--config", text(&config), "--force"])
+        } else {
+            succeed(&["recover", "--config", text(&config), "--yes"])
+        };
+        assert!(said.contains("all sessions end"), "{said}");
+        // A server would delete ephemeral znodes without a session by itself, but Apache would not.
+        let exported = succeed(&["export", text(&data), "/", "--ephemerals"]);
+        assert!(!exported.contains("/lock\""), "{exported}");
 
-    // The first txn opens a session.
-    let said = succeed(&[&restore[..], &["--before", "0x1"]].concat());
-    assert!(said.contains(" 0 sessions") && !said.contains(advice), "{said}");
+        server.start();
+        assert_has_expired(&mut holder, &server);
+        let mut client = server.connect();
+        assert_eq!(client.children("/app").expect("there"), ["kept"]);
+        let expected =
+            Stat { cversion: before.cversion + 1, num_children: 1, pzxid: Zxid::new(1 << 17, 0).0, ..before };
+        assert_eq!(client.get("/app").expect("there").1, expected);
+        assert_eq!(usage(&mut client), usage_without_lock);
+        eventually("the empty container is removed", || client.get("/locks").err());
+        client.get("/lease").expect("a TTL is no session");
+    }
+}
+
+#[test]
+fn members_that_are_restored_separately_have_the_same_files() {
+    let mut source = Server::standalone("");
+    let mut holders: Vec<_> = (0..8).map(|_| source.connect()).collect();
+    holders[0].create("/locks", "").expect("created");
+    for (number, holder) in holders.iter_mut().enumerate() {
+        holder.create_with(&format!("/locks/{number}"), "", EPHEMERAL, OPEN_ACL).expect("created");
+    }
+    assert!(source.stop().success());
+    let restore = |target: Server| {
+        succeed(&["restore", text(&source.data_dir()), "--config", text(&target.config_file())]);
+        fs::read(target.data_dir().join("version-2/snapshot.2000000000000")).expect("a snapshot")
+    };
+    assert_eq!(restore(Server::new("")), restore(Server::new("")));
+}
+
+#[test]
+fn a_survivor_that_was_left_out_of_a_recovery_gives_up_its_ephemeral_znodes() {
+    let mut ensemble = Ensemble::start(3, "");
+    let all = [1, 2, 3].map(Sid);
+    let mut holder = ensemble[Sid(3)].connect();
+    holder.create("/app", "").expect("created");
+    holder.create_with("/app/lock", "", EPHEMERAL, OPEN_ACL).expect("created");
+    // All have the same last txn, so nothing but the recovery separates their trees.
+    let clients = all.map(|sid| ensemble[sid].connect());
+    let _stay_open = clients.map(|mut client| client.sync().map(|_| client).expect("there is a leader"));
+    all.into_iter().for_each(|sid| ensemble[sid].kill());
+    let [first, second] = [1, 2].map(|id| ensemble[Sid(id)].config_file());
+    succeed(&["recover", "--config", text(&first), "--config", text(&second), "--yes"]);
+
+    all.into_iter().for_each(|sid| ensemble[sid].launch());
+    let trees = all.map(|sid| {
+        ensemble[sid].wait_until_serving();
+        read_all(&mut ensemble[sid].connect(), "/app")
+    });
+    assert!(trees.iter().all(|tree| tree.len() == 1 && *tree == trees[0]), "{trees:?}");
+    assert_has_expired(&mut holder, &ensemble[Sid(3)]);
+    let figures = ensemble[Sid(3)].four_letter_word("mntr").expect("an answer");
+    assert!(figures.contains("zk_digest_mismatches_count\t0\n"), "{figures}");
 }
 
 #[test]
@@ -269,8 +338,8 @@ fn an_ensemble_goes_on_with_the_disk_of_one_survivor() {
         assert!([written, written + 1].contains(&found), "{found} after {written} acknowledged writes");
     }
     let mut newest = newest;
-    newest.reconnect(ensemble[lost].client_address()).expect("the session goes on");
-    let stat = newest.set("/counter", "new").expect("written");
+    assert_has_expired(&mut newest, &ensemble[lost]);
+    let stat = ensemble[lost].connect().set("/counter", "new").expect("written");
     assert!(Zxid(stat.mzxid) > Zxid::new(1 << 17, 0), "{}", Zxid(stat.mzxid));
 }
 

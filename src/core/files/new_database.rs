@@ -2,6 +2,8 @@
 //!
 //! Its zxids continue above every zxid that a client may have seen. Otherwise servers would refuse clients that have seen later
 //! txns than the restored ones, and the same zxid would soon identify two different txns.
+//!
+//! It has no sessions and no ephemeral znodes. A client that resumed its session could not tell which of its locks were rolled back.
 
 use std::io;
 
@@ -27,7 +29,7 @@ use crate::wire::txn::TxnDigest;
 /// How many bytes are encoded between two calls of `progress`.
 const STEP_BYTES: usize = 256 << 10;
 
-/// What a restore or a recovery writes, apart from the znodes and sessions.
+/// What a restore or a recovery writes, apart from the znodes.
 #[derive(Clone, Debug, Default)]
 pub struct NewDatabase {
     /// The zxid of its snapshot.
@@ -49,8 +51,8 @@ impl NewDatabase {
         Some(Self { zxid: Zxid::new(epoch, 0), ..Self::default() })
     }
 
-    /// Writes `database` beside the one on `disk`. `progress` receives the number of bytes after each step, and can abort by
-    /// returning an error.
+    /// Ends the sessions of `database`, and writes it beside the one on `disk`. `progress` receives the number of bytes after each
+    /// step, and can abort by returning an error.
     ///
     /// # Errors
     /// Errors of the disk and of `progress`.
@@ -62,6 +64,7 @@ impl NewDatabase {
     ) -> io::Result<Replacement<'d, D>> {
         let replacement = Replacement::begin(disk)?;
         let new = replacement.disk();
+        database.end_all_sessions(self.zxid);
         let members = self.members.as_ref();
         let version = members.map_or(0, Ensemble::version);
         database.publish_config(&members.map(Ensemble::text).unwrap_or_default(), version, WallTime::UNIX_EPOCH);

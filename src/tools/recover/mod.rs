@@ -34,7 +34,7 @@ use self::backup::{LatestBackup, load_latest};
 use self::members::{describe, parse_members, refuse_secure_port, warn_of_left_out, warn_of_missing_ports};
 use super::backup::key_args::IdentityArgs;
 use super::backup::store::Location;
-use super::restore::{NewestProtections, RestoreTarget, TargetArgs, advice_on_sessions, write_to_all};
+use super::restore::{NewestProtections, RestoreTarget, SESSIONS_END, TargetArgs, write_to_all};
 use crate::common::offline::zoned_time;
 
 /// Arguments of `zkd recover`.
@@ -44,7 +44,8 @@ use crate::common::offline::zoned_time;
     their own.\n\n\
     Stop all members first, and specify the directories of all survivors, copied to this machine if necessary. The newest of \
     their databases is written to each of them. The old files are kept in version-2.before-DATE. The command then prints one \
-    command for each other member, which gives it that database with --send and --receive.\n\n\
+    command for each other member, which gives it that database with --send and --receive. All sessions end, and their ephemeral \
+    znodes are deleted.\n\n\
     A backup can have transactions that no survivor has. With --backup, it is used if it is newer. A backup of another \
     ensemble is refused.\n\n\
     Example:\n  \
@@ -190,7 +191,7 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     found.read_copies(&targets);
     let (protections, changes) = found.compare(&database, Kinship::SameEnsemble, !args.old_protections);
     print_text(&changes);
-    print_text(advice_on_sessions(&database));
+    print_text(SESSIONS_END);
     if args.dry_run {
         return Ok(ExitCode::SUCCESS);
     }

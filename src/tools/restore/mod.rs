@@ -20,7 +20,7 @@ use anyhow::{Context, anyhow, bail};
 use clap::Args;
 pub(crate) use protections::NewestProtections;
 pub(crate) use target::{
-    RestoreTarget, TargetArgs, advice_on_sessions, give_to_owner, lock, put_in_place, refuse_existing, write_to_all,
+    RestoreTarget, SESSIONS_END, TargetArgs, give_to_owner, lock, put_in_place, refuse_existing, write_to_all,
 };
 use zkd_core::database::auth::Kinship;
 use zkd_core::database::pipeline::Database;
@@ -48,7 +48,8 @@ use crate::common::watched_disk::watch_disk;
 #[derive(Debug, Args)]
 #[command(after_help = "\
     Stop the servers first. All members of an ensemble need the same database: specify all their configuration files, or run \
-    the command that it prints on the other hosts. The old files are kept in version-2.before-DATE.\n\n\
+    the command that it prints on the other hosts. The old files are kept in version-2.before-DATE. All sessions end, and \
+    their ephemeral znodes are deleted.\n\n\
     Without --time, --zxid, --before or --before-delete, the latest state in SOURCE is restored. A point that may lie in a \
     gap between backups or after their end is refused; zkd backup list shows what is available. SOURCE can also be the folder of a \
     single backup.")]
@@ -141,7 +142,7 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     }
     let (protections, changes) = newest.compare(&database, kinship, !args.old_protections);
     print_text(&changes);
-    print_text(advice_on_sessions(&database));
+    print_text(SESSIONS_END);
     let needs_force = existing.iter().any(|existing| existing.files > 0);
     let command = restored.command(args, operators, needs_force);
     if args.dry_run {

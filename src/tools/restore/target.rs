@@ -111,14 +111,8 @@ impl RestoreTarget {
     }
 }
 
-/// Warns that a client which resumes its session cannot tell that its locks have been rolled back. Empty if none can resume.
-pub(crate) fn advice_on_sessions(database: &Database) -> &'static str {
-    if database.sessions().is_empty() {
-        return "";
-    }
-    "before you start a server, stop the applications that use locks, leader elections or other ephemeral znodes: they can \
-     resume their sessions, and would not notice that those znodes have been rolled back\n"
-}
+/// What [`write_to_all`] means for clients. That includes those whose sessions are newer than the database.
+pub(crate) const SESSIONS_END: &str = "all sessions end, and their ephemeral znodes are deleted: clients must open new sessions, and take their locks again\n";
 
 /// Writes a database into the directories of all `targets`, and returns the directories that hold their old files. No database is
 /// put in place until all have been written.

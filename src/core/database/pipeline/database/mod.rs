@@ -20,14 +20,14 @@ use crate::database::auth::{AuthConfig, Identity, PathAccess, SessionPasswords};
 use crate::database::pipeline::digest_check::{DigestCheck, TreeVerdict};
 use crate::database::session::TxnTimeline;
 use crate::database::storage::snapshot::SnapshotDigest;
-use crate::database::tree::{ChangeListener, SecretZnode, Tree, TreeChange, WalkProgress};
+use crate::database::tree::{ChangeListener, SecretZnode, Tree, TreeChange, WalkProgress, ZnodeOwner};
 use crate::database::watch::{WatchKind, WatchTable, WatcherId};
 use crate::metrics::{CachedNamespace, Counter, Metrics, Namespaces, OverloadMetrics};
 use crate::pulse::Pulse;
 use crate::time::{AtomicOptionInstant, Instant, SessionTimeout, WallTime};
 use crate::wire::ids::{SessionId, SnapshotId, Zxid};
-use crate::wire::proto::{EventType, Perms, Stat, StoredAcl, put_event};
-use crate::wire::txn::{LogEntry, Txn, TxnDigest};
+use crate::wire::proto::{EventType, OpCode, Perms, Stat, StoredAcl, put_event};
+use crate::wire::txn::{LogEntry, Txn, TxnDigest, TxnHeader};
 
 /// The database, as it is shared: connections read it, and the event loop applies txns.
 ///
@@ -222,6 +222,19 @@ impl Database {
     #[must_use]
     pub const fn sessions(&self) -> &BTreeMap<SessionId, SessionTimeout> {
         &self.sessions
+    }
+
+    /// Ends all sessions, and deletes their ephemeral znodes as a txn with this zxid would. The last zxid stays, and no watch fires.
+    pub(crate) fn end_all_sessions(&mut self, zxid: Zxid) {
+        // A tool does not know the server's settings, so in its tree a TTL looks like a session.
+        let is_session = |owner: &SessionId| self.sessions.contains_key(owner) || !ZnodeOwner::may_be_ttl(owner.0);
+        let owners: Vec<_> = self.tree.ephemeral_sessions().filter(is_session).collect();
+        // All deletions have the same zxid, so their order does not matter.
+        for session in owners {
+            let header = TxnHeader { session, cxid: 0, zxid, time_ms: 0, op: OpCode::CLOSE_SESSION };
+            self.tree.apply(&header, &Txn::CloseSession(None), &mut (), &mut Vec::new());
+        }
+        self.sessions.clear();
     }
 
     /// Replaces the tree and the sessions with those that a leader has sent or that are left after a truncation. No watch fires, so
