@@ -3,8 +3,8 @@
     tests/system/run storage/restored_databases.py --zkd target/release/zkd
 
 An Apache and a zkd server each write all kinds of znodes and changes. Their directories are restored for
-other servers, which must show exactly the same znodes, Stats and ACLs, keep the session of a client that has
-seen later txns, and accept writes. Takes about 40 seconds.
+other servers, which must show the same znodes, Stats and ACLs as after the end of the writer's session, tell
+the writer that it has expired, and accept writes. Takes about 40 seconds.
 """
 import os
 import subprocess
@@ -12,9 +12,12 @@ import sys
 
 from storage.storage_roundtrip import SETTINGS, first_difference, read_tree, write_everything
 from support import servers
-from support.client import Client
+from support.client import Client, error_code
+from support.codes import SESSION_EXPIRED
 from support.ensemble import Ensemble, apache39, zkd
 from support.program import argument_parser
+
+RESTORED_ZXID = 0x20000 << 32
 
 
 def restore(binary, source, *options):
@@ -31,7 +34,9 @@ def check_standalone(binary, source, tree, client):
             server.start()
             difference = first_difference(tree, read_tree(server.port))
             assert difference is None, "%s opens a restored directory: %s" % (server.name, difference)
-            back = Client(server.port, session=client.session, password=client.password, zxid=client.zxid, xid=client.xid)
+            code = error_code(lambda: Client(server.port, session=client.session, password=client.password, zxid=client.zxid))
+            assert code == SESSION_EXPIRED, "%s resumes a session after a restore: %s" % (server.name, code)
+            back = Client(server.port)
             back.create("/after-restore-%s" % server.name.replace(" ", "-"))
             back.close()
 
@@ -58,15 +63,15 @@ def check_ensemble(binary, source, tree, kinds):
 def main():
     binary = argument_parser(__doc__).parse_args().zkd
     for kind in (zkd(binary), servers.Apache39):
-        # The writer's session goes on at Apache servers.
+        # Apache servers would accept the writer's password.
         with kind(extra={**SETTINGS, **servers.APACHES_PASSWORDS, "snapCount": "100"}) as server:
             writer = Client(server.port)
             write_everything(writer, "/data")
+            writer.close_session()
+            # The restore leaves out the end of the session, and must have the same effect under its own zxid.
             tree = read_tree(server.port)
-            writer.create("/data/later")
-            # The last txn that the tree has; the one after it is /data/later.
-            later = writer.get("/data/later")[1]["czxid"]
-            writer.close()
+            parent = tree["/data"][1]
+            later, parent["pzxid"] = parent["pzxid"], RESTORED_ZXID
             server.stop()
             copy = os.path.join(server.work, "copy")
             restore(binary, server.data_dir, "--data-dir", copy, "--before", "%#x" % later)
