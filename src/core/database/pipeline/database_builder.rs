@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tracing::warn;
 
 use super::database::Database;
-use super::digest_check::{DigestCheck, TreeVerdict};
+use super::digest_check::{DigestAuthor, DigestCheck, TreeVerdict};
 use super::znode_loader::{NewZnodeLoader, SameThreadLoader, ZnodeLoader};
 use crate::database::auth::AuthConfig;
 use crate::database::session::TxnTimeline;
@@ -107,7 +107,9 @@ impl DatabaseBuilder {
 
     /// Compares the digest in a txn that was just applied.
     pub fn judge_txn(&mut self, entry: &LogEntry<'_>) -> TreeVerdict {
-        self.tree.as_ref().map_or(TreeVerdict::Unverified, |tree| self.digest_check.judge_txn(tree, entry))
+        let Some(tree) = &self.tree else { return TreeVerdict::Unverified };
+        // A log does not say which kind of server has written a txn.
+        self.digest_check.judge_txn(tree, entry, DigestAuthor::MaybeApache)
     }
 
     /// Compares the digest that a snapshot has for the present tree.

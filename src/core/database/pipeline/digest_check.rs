@@ -25,6 +25,13 @@ pub enum TreeVerdict {
     Differs,
 }
 
+/// Which kind of leader has computed the digest in a txn.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum DigestAuthor {
+    Zkd,
+    MaybeApache,
+}
+
 /// Whether a tree is the state after one txn, so that its digest has a meaning.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Exactness {
@@ -41,7 +48,7 @@ enum Exactness {
 pub struct DigestCheck {
     exactness: Exactness,
     verdict: TreeVerdict,
-    /// The time of the last txn that has changed the root of a tree whose digests were right until then, ms.
+    /// The time of the last txn with which Apache may have changed the root of a tree whose digests were right until then, ms.
     root_changed_ms: Option<i64>,
 }
 
@@ -79,13 +86,15 @@ impl DigestCheck {
     }
 
     /// Compares the digest in a txn that the tree has just applied. Returns the verdict of that txn alone.
-    pub fn judge_txn(&mut self, tree: &Tree, entry: &LogEntry<'_>) -> TreeVerdict {
+    pub(super) fn judge_txn(&mut self, tree: &Tree, entry: &LogEntry<'_>, author: DigestAuthor) -> TreeVerdict {
         let Some(said) = entry.digest else { return TreeVerdict::Unverified };
         if said.version != TxnDigest::VERSION || !tree.options().digest {
             return TreeVerdict::Unverified;
         }
         let time_ms = entry.header.time_ms;
-        if self.verdict != TreeVerdict::Differs && changes_root(&entry.txn) {
+        if author == DigestAuthor::Zkd {
+            self.root_changed_ms = None;
+        } else if self.verdict != TreeVerdict::Differs && changes_root(&entry.txn) {
             self.root_changed_ms = Some(time_ms);
         }
         let may_be_ahead = match self.exactness {
@@ -120,6 +129,7 @@ fn changes_root(txn: &Txn<'_>) -> bool {
 mod tests {
     use super::TreeVerdict::{Differs, Excused, Matches, Unverified};
     use super::*;
+    use crate::database::pipeline::Database;
     use crate::database::tree::TreeOptions;
     use crate::wire::ids::SessionId;
     use crate::wire::proto::OpCode;
@@ -144,7 +154,7 @@ mod tests {
             let header = TxnHeader { session, cxid: 0, zxid: Zxid(zxid), time_ms: step.time_ms, op: OpCode::SET_DATA };
             let txn = Txn::SetData(SetDataTxn { path: step.path.into(), data: None, version: 1 });
             let digest = Some(TxnDigest::new(tree.digest() + step.error));
-            check.judge_txn(&tree, &LogEntry { header, txn, digest });
+            check.judge_txn(&tree, &LogEntry { header, txn, digest }, DigestAuthor::MaybeApache);
             verdicts.push(check.verdict());
         }
         verdicts
@@ -161,6 +171,26 @@ mod tests {
         let steps = [root(), Step { time_ms: 9000, ..WRONG }, Step { time_ms: 11_000, ..WRONG }];
         assert_eq!(verdicts(DigestCheck::default(), &steps), [Excused, Excused, Differs]);
         assert_eq!(verdicts(DigestCheck::default(), &[WRONG, root()]), [Differs, Differs]);
+    }
+
+    #[test]
+    fn a_change_of_the_root_excuses_only_the_txns_before_a_zkd_leaders_own() {
+        let verdicts = |zkd_after: Option<i64>| {
+            let mut database =
+                Database::new(Tree::new(TreeOptions::default()), [].into(), Zxid::ZERO, Default::default());
+            database.set_zkd_digests_after(zkd_after.map(Zxid));
+            [1, 2].map(|zxid| {
+                let header =
+                    TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(zxid), time_ms: 0, op: OpCode::SET_DATA };
+                let txn = Txn::SetData(SetDataTxn { path: "/".into(), data: None, version: 1 });
+                database.apply(&LogEntry { header, txn, digest: Some(TxnDigest::new(1)) }, &mut Vec::new());
+                database.tree_verdict()
+            })
+        };
+        assert_eq!(
+            [None, Some(1), Some(0)].map(verdicts),
+            [[Excused, Excused], [Excused, Differs], [Differs, Differs]]
+        );
     }
 
     #[test]

@@ -17,7 +17,7 @@ use super::client_connection::{ClientConnection, ConnectionState};
 use super::trace::Tracer;
 use crate::config::Config;
 use crate::database::auth::{AuthConfig, Identity, PathAccess, SessionPasswords};
-use crate::database::pipeline::digest_check::{DigestCheck, TreeVerdict};
+use crate::database::pipeline::digest_check::{DigestAuthor, DigestCheck, TreeVerdict};
 use crate::database::session::TxnTimeline;
 use crate::database::storage::snapshot::SnapshotDigest;
 use crate::database::tree::{ChangeListener, SecretZnode, Tree, TreeChange, WalkProgress, ZnodeOwner};
@@ -61,6 +61,8 @@ pub struct Database {
     /// The namespace of the last write.
     written: CachedNamespace,
     pub(super) digest_check: DigestCheck,
+    /// See [`Database::set_zkd_digests_after`].
+    zkd_digests_after: Option<Zxid>,
     /// The number of the last snapshot: see [`Database::begin_snapshot`].
     last_snapshot: u64,
     file_snapshot: Option<FileSnapshot>,
@@ -161,6 +163,7 @@ impl Database {
             tracer: Arc::default(),
             written: None,
             digest_check: DigestCheck::default(),
+            zkd_digests_after: None,
             last_snapshot: 0,
             file_snapshot: None,
             limits: DatabaseLimits::NONE,
@@ -186,6 +189,12 @@ impl Database {
     /// See [`DigestCheck::limit_fuzziness`].
     pub(crate) fn limit_fuzziness(&mut self, last: Zxid) {
         self.digest_check.limit_fuzziness(last);
+    }
+
+    /// Records that the new leader, which may be this server, is a zkd server and writes all txns after this zxid. `None` for an
+    /// Apache leader.
+    pub const fn set_zkd_digests_after(&mut self, zxid: Option<Zxid>) {
+        self.zkd_digests_after = zxid;
     }
 
     /// The digest that a snapshot of the current tree contains; `None` if digests are disabled.
@@ -439,7 +448,11 @@ impl Database {
         let zxid = entry.header.zxid;
         let digest = self.tree.digest();
         self.digests.note(zxid, digest);
-        let verdict = self.digest_check.judge_txn(&self.tree, entry);
+        let author = match self.zkd_digests_after {
+            Some(start) if zxid > start => DigestAuthor::Zkd,
+            Some(_) | None => DigestAuthor::MaybeApache,
+        };
+        let verdict = self.digest_check.judge_txn(&self.tree, entry, author);
         if verdict != TreeVerdict::Unverified {
             self.digests.last_compared = zxid;
         }
