@@ -143,7 +143,7 @@ fn a_restore_and_a_recovery_end_all_sessions_and_delete_only_their_znodes() {
             succeed(&["recover", "--config", text(&config), "--yes"])
         };
         assert!(said.contains("all sessions end"), "{said}");
-        // A server would delete ephemeral znodes without a session by itself, but Apache would not.
+        // The files lack them already, so no client can see them before a server has removed them.
         let exported = succeed(&["export", text(&data), "/", "--ephemerals"]);
         assert!(!exported.contains("/lock\""), "{exported}");
 
@@ -199,6 +199,51 @@ fn a_survivor_that_was_left_out_of_a_recovery_gives_up_its_ephemeral_znodes() {
     assert_has_expired(&mut holder, &ensemble[Sid(3)]);
     let figures = ensemble[Sid(3)].four_letter_word("mntr").expect("an answer");
     assert!(figures.contains("zk_digest_mismatches_count\t0\n"), "{figures}");
+}
+
+#[test]
+fn a_tree_that_fails_its_digests_is_used_only_after_the_step_that_names_it() {
+    let with_znodes = |name: &str, settings: &str| {
+        let mut server = Server::standalone(settings);
+        let mut client = server.connect();
+        (0..30).for_each(|number| drop(client.create(&format!("/{name}{number}"), "").expect("created")));
+        assert!(server.stop().success());
+        server
+    };
+    let (staging, server) = (with_znodes("staging", "snapCount=10\n"), with_znodes("production", ""));
+    let (data, config, target) = (server.data_dir(), server.config_file(), Server::new(""));
+    let export = ["export", text(&data), "/"];
+    succeed(&export);
+    let snapshot = |zxid| format!("version-2/snapshot.{zxid:x}");
+    let foreign = (1..30).map(snapshot).find(|name| staging.data_dir().join(name).exists()).expect("a snapshot");
+    fs::copy(staging.data_dir().join(&foreign), data.join(&foreign)).expect("copied");
+    let step_of = |words: &[&str]| {
+        let refused = zkd(words);
+        let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+        assert!(!refused.status.success(), "{said}");
+        said.rsplit('`').nth(1).unwrap_or_else(|| panic!("no step in {said}")).to_owned()
+    };
+    let take = |step: &str| assert!(Command::new("sh").args(["-c", step]).status().expect("runs").success());
+
+    fs::write(data.join("initialize"), "").expect("written");
+    let step = step_of(&export);
+    let target_config = target.config_file();
+    let restore = ["restore", text(&config), "--config", text(&target_config)];
+    let recover = ["recover", "--config", text(&config), "--dry-run"];
+    assert_eq!([step_of(&restore), step_of(&recover)], [step.clone(), step.clone()]);
+    take(&step);
+    for words in [&export[..], &restore, &recover] {
+        succeed(words);
+    }
+    assert_ne!(step_of(&[&export[..], &["--zxid", "0x1e"]].concat()), step, "another tree has another name");
+
+    // The restored files agree with their tree, as do those of a server that has gone on with it.
+    let data = target.data_dir();
+    let export = ["export", text(&data), "/"];
+    succeed(&export);
+    fs::write(data.join("version-2/digestMismatch"), "").expect("written");
+    take(&step_of(&export));
+    succeed(&export);
 }
 
 #[test]

@@ -145,7 +145,7 @@ fn check_files(location: &Location, backup: &Backup, interrupt: &Interrupt) -> a
 fn replay(location: &Location, backup: &Backup, interrupt: &Interrupt) -> anyhow::Result<()> {
     let disk = location.disk(backup);
     let disk = watch_disk(&disk, &format!("replaying {}", backup.name()), interrupt);
-    let (_, read) = load_database(&disk, &LogPosition::LATEST)?;
+    let (_, read) = load_database(&disk, &LogPosition::LATEST, None)?;
     let end = backup.manifest().log_end();
     ensure!(read.last_zxid == end, "its log ends with transaction {}, and not with {end}", read.last_zxid);
     Ok(())

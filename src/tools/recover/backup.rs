@@ -1,6 +1,7 @@
 //! The backup that `zkd recover --backup` compares with the survivors.
 
 use std::ops::ControlFlow;
+use std::path::Path;
 
 use anyhow::{Context, bail};
 use zkd_core::database::pipeline::Database;
@@ -56,7 +57,13 @@ impl LatestBackup {
 
     /// Fails unless the backup is known to be of the same ensemble as a survivor whose last txn is `last`. Zxids do not show
     /// that, because every ensemble counts through the same ones.
-    pub(super) fn check_history(&self, survivor: &dyn Disk, last: Zxid, interrupt: &Interrupt) -> anyhow::Result<()> {
+    pub(super) fn check_history(
+        &self,
+        survivor: &dyn Disk,
+        data_dir: &Path,
+        last: Zxid,
+        interrupt: &Interrupt,
+    ) -> anyhow::Result<()> {
         let common = last.min(self.backup.manifest().log_end());
         let theirs = fingerprint(survivor, common)?;
         let ours = self.fingerprint(common)?;
@@ -69,7 +76,7 @@ impl LatestBackup {
             "is of a database that was restored or recovered after the survivor's last transaction, so it may be another \
              ensemble"
                 .to_owned()
-        } else if can_compare || self.shares_znode(survivor, interrupt)? {
+        } else if can_compare || self.shares_znode(survivor, data_dir, interrupt)? {
             return Ok(());
         } else {
             "may be of another ensemble: no transaction or znode was found that it shares with the survivor".to_owned()
@@ -91,9 +98,9 @@ impl LatestBackup {
 
     /// Whether both have a znode that was created by the same txn in the same millisecond. This needs no log, which may have been
     /// purged. Only one database is in memory at a time.
-    fn shares_znode(&self, survivor: &dyn Disk, interrupt: &Interrupt) -> anyhow::Result<bool> {
+    fn shares_znode(&self, survivor: &dyn Disk, data_dir: &Path, interrupt: &Interrupt) -> anyhow::Result<bool> {
         let mut sample = Vec::new();
-        let database = load_latest(survivor, interrupt)?;
+        let database = load_latest(survivor, Some(data_dir), interrupt)?;
         // Znodes near the root tend to stay.
         let mut level: Vec<_> = database.tree().find("/").into_iter().collect();
         while !level.is_empty() {
@@ -104,7 +111,7 @@ impl LatestBackup {
         drop(database);
         // Built-in znodes were created by no txn, and are the same everywhere.
         sample.retain(|(_, stat)| stat.czxid > 0);
-        let database = load_latest(&self.disk, interrupt)?;
+        let database = load_latest(&self.disk, None, interrupt)?;
         Ok(sample.iter().any(|(path, theirs)| {
             let ours = database.tree().find(path).map(|znode| znode.stat());
             ours.is_some_and(|ours| (ours.czxid, ours.ctime) == (theirs.czxid, theirs.ctime))
@@ -112,9 +119,9 @@ impl LatestBackup {
     }
 }
 
-/// The database after the last txn on a disk.
-pub(super) fn load_latest(disk: &dyn Disk, interrupt: &Interrupt) -> anyhow::Result<Database> {
-    Ok(load_database(&watch_disk(disk, "reading", interrupt), &LogPosition::LATEST)?.0)
+/// The database after the last txn on a disk. For `data_dir`, see [`load_database`].
+pub(super) fn load_latest(disk: &dyn Disk, data_dir: Option<&Path>, interrupt: &Interrupt) -> anyhow::Result<Database> {
+    Ok(load_database(&watch_disk(disk, "reading", interrupt), &LogPosition::LATEST, data_dir)?.0)
 }
 
 /// Returns `None` if the log does not have this txn.

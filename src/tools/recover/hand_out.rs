@@ -143,7 +143,7 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interr
     if !is_foreign {
         newest.read_servers(std::slice::from_ref(&target), interrupt);
     }
-    let database = load_latest(disk, interrupt).context(incomplete)?;
+    let database = load_latest(disk, None, interrupt).context(incomplete)?;
     newest.read_source(disk, &database);
     let end = last_txn_at(database.last_zxid(), &epochs);
     ensure!(end < database.last_zxid(), incomplete);

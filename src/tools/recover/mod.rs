@@ -154,18 +154,18 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     let backup = args.backup.as_ref().map(find_backup).transpose()?;
     if let Some(backup) = &backup {
         print_text(&backup.describe());
-        backup.check_history(&disk, newest.data.zxid, &interrupt)?;
+        backup.check_history(&disk, newest.data_dir(), newest.data.zxid, &interrupt)?;
     }
     print_text(&left_out_earlier(newest, backup.as_ref(), &survivors)?);
     // A backup has only committed txns, so one that goes further has everything that the survivor has acknowledged.
     let backup = backup.filter(|backup| newest.data.lacks(backup.last_zxid()));
     print_text(&what_is_kept(newest, backup.as_ref(), &survivors));
     print_text(&backup_advice(newest, backup.as_ref(), &survivors, args.backup.is_some()));
-    let source: &dyn Disk = match &backup {
-        Some(backup) => &backup.disk,
-        None => &disk,
+    let (source, data_dir): (&dyn Disk, _) = match &backup {
+        Some(backup) => (&backup.disk, None),
+        None => (&disk, Some(newest.data_dir())),
     };
-    let mut database = load_latest(source, &interrupt)?;
+    let mut database = load_latest(source, data_dir, &interrupt)?;
     let all = survivors.iter().map(|survivor| &survivor.data);
     let new = newest.data.plan_recovery(database.last_zxid(), all).context("this history has used up all epochs")?;
     let targets: Vec<_> = survivors.iter().map(|survivor| survivor.target.clone()).collect();

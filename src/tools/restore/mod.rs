@@ -110,7 +110,8 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         newest.read_end_of_source(&*latest, &interrupt);
     }
     newest.read_servers(&targets, &interrupt);
-    let (mut database, read) = load_database(&disk, &found).map_err(advise_on_damage)?;
+    let (mut database, read) =
+        load_database(&disk, &found, args.source.data_dir().as_deref()).map_err(advise_on_damage)?;
     drop(disk);
     let restored = RestoredPoint::find(args, &*source, read.last_zxid)?;
     if point == PointInTime::Latest {

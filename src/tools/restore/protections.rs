@@ -54,7 +54,7 @@ fn open_all(targets: &[RestoreTarget]) -> Vec<(String, ReadOnlyDisk)> {
 impl NewestProtections {
     /// Reads the latest state on a disk. That its database cannot be read may be the reason for the restore.
     fn read_latest(&mut self, place: &str, disk: &dyn Disk, interrupt: &Interrupt) -> Option<FoundSettings> {
-        match load_database(&watch_disk(disk, "looking for newer settings", interrupt), &LogPosition::LATEST) {
+        match load_database(&watch_disk(disk, "looking for newer settings", interrupt), &LogPosition::LATEST, None) {
             Ok((database, _)) => {
                 self.quotas = quotas_of(&database);
                 FoundSettings::new(read_copy(disk), Some(database.tree()))

@@ -1,7 +1,6 @@
 //! Walks a subtree of a database on disk, in the same order as for a running server.
 
 use zkd_core::database::pipeline::Database;
-use zkd_core::database::storage::Disk;
 use zkd_core::database::tree::{Tree, TtlEncoding, ZnodeOwner, ZnodeRef};
 use zkd_core::wire::ids::Zxid;
 use zkd_io::terminal::interrupt::Interrupt;
@@ -9,15 +8,21 @@ use zkd_io::terminal::interrupt::Interrupt;
 use super::{SYSTEM_NAME, child_path};
 use crate::common::load::load_database;
 use crate::common::offline::{PointInTime, find_position};
+use crate::common::source::SourceArgs;
 use crate::common::watched_disk::watch_disk;
 
 /// Loads the database as it was at a point in time. Returns its last txn as well.
 ///
 /// # Errors
 /// If the files are damaged or have no such point in time.
-pub(super) fn load(disk: &dyn Disk, point: &PointInTime, interrupt: &Interrupt) -> anyhow::Result<(Database, Zxid)> {
-    let disk = watch_disk(disk, "reading", interrupt);
-    let (database, read) = load_database(&disk, &find_position(&disk, point)?)?;
+pub(super) fn load(
+    source: &SourceArgs,
+    point: &PointInTime,
+    interrupt: &Interrupt,
+) -> anyhow::Result<(Database, Zxid)> {
+    let disk = source.open_at(point)?;
+    let disk = watch_disk(&*disk, "reading", interrupt);
+    let (database, read) = load_database(&disk, &find_position(&disk, point)?, source.data_dir().as_deref())?;
     Ok((database, read.last_zxid))
 }
 

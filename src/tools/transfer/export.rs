@@ -157,8 +157,7 @@ fn export_database(job: &Export<'_>, name: &str, interrupt: Interrupt) -> anyhow
         catalog: OnceCell::new(),
     };
     let point = args.point.point();
-    let disk = source.open_at(&point)?;
-    let (database, zxid) = database_tree::load(&*disk, &point, &interrupt)?;
+    let (database, zxid) = database_tree::load(&source, &point, &interrupt)?;
     let tree = database.tree();
     let Some(root) = tree.find(&job.path) else {
         bail!("{} does not exist in {name} at the requested point in time", job.path);

@@ -115,6 +115,15 @@ impl SourceArgs {
         Ok(self.catalog.get_or_init(|| catalog))
     }
 
+    /// The `dataDir` of the source; `None` for a backup location.
+    pub(crate) fn data_dir(&self) -> Option<PathBuf> {
+        let path = Path::new(&self.source);
+        if path.is_file() {
+            return Some(load(Some(path), &[]).ok()?.data_dir);
+        }
+        Some(files_of(path)?.parent()?.to_owned())
+    }
+
     /// Whether the source is a data directory without a log, and the user has not said where that is.
     pub(crate) fn absent_log(&self) -> Option<AbsentLog> {
         let snapshots = files_of(Path::new(&self.source))?;
