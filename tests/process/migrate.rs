@@ -108,6 +108,30 @@ fn migrate_check_predicts_for_every_apache_directory_whether_zkd_starts_and_chan
 }
 
 #[test]
+fn migrate_check_reports_a_members_data_under_a_standalone_configuration() {
+    let is_reported = |data_dir: &Path, lines: &str| {
+        let report = check_with(data_dir.parent().expect("a parent"), lines, &[]);
+        report.problems.iter().any(|problem| problem.contains("server.N entries are missing"))
+    };
+    let root = sample("393-torn-cut");
+    let data = root.path().join("data");
+    assert!(is_reported(&data, "") && !is_reported(&data, ENSEMBLE));
+    // A restore gives a standalone server an epoch too.
+    for epoch in ["0", "131072"] {
+        fs::write(data.join("version-2/currentEpoch"), epoch).expect("written");
+        assert!(!is_reported(&data, ""), "{epoch}");
+    }
+
+    let mut only_voter = crate::support::Ensemble::start(1, "standaloneEnabled=false\n");
+    let server = &mut only_voter[zkd_core::wire::ids::Sid(1)];
+    server.connect().create("/a", "").expect("created");
+    assert!(server.stop().success());
+    fs::remove_dir_all(&data).expect("removed");
+    copy(&server.data_dir(), &data);
+    assert!(data.join("version-2/currentEpoch").exists() && !is_reported(&data, ""));
+}
+
+#[test]
 fn migrate_check_reports_a_torn_log_and_does_not_repair_it() {
     let root = sample("393-torn-cut");
     let before = state(&root.path().join("data"));

@@ -60,7 +60,7 @@ pub(crate) fn with_stored(text: &str, is_opened: bool) -> Server {
         (Server::new(&lines()), Database::new(tree, [].into(), Zxid(1), Default::default()));
     let directories = Directories { data_dir: server.data_dir(), data_log_dir: server.data_dir(), autocreate: true };
     let (disk, new) =
-        (RealDisk::open(&directories).unwrap(), NewDatabase { zxid: Zxid::new(1, 0), ..Default::default() });
+        (RealDisk::open(&directories).unwrap(), NewDatabase { zxid: Zxid::new(1 << 17, 0), ..Default::default() });
     new.write(&disk, &mut database, &mut |_| Ok(())).unwrap().finish("before").unwrap();
     drop(disk);
     server.launch();
