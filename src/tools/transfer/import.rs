@@ -17,6 +17,7 @@ use zkd_io::terminal::{INVOCATION_ERROR, print_error_line, print_text, report_er
 
 use super::compare::{Counts, Difference, ImportTarget, OnConflict, compare};
 use super::connect::{connect, connect_without_chroot, explain, is_connection_lost};
+use super::counters::{can_raise_counters, first_with_lower_counters};
 use super::export::is_closed_pipe;
 use super::extra::{delete_extra, find_extra};
 use super::identities::{IMPORT_USER, SessionIdentities};
@@ -41,8 +42,9 @@ use crate::common::values;
     The file may be compressed with gzip, encoded in UTF-16, or indented, sorted or collected into an array by jq.\n\n\
     The whole file, including the size of each znode, is validated before anything is written. ACLs that would block the import are applied last. Until then, \
     they have an extra entry for the user zkd-import, whose password is derived from the file's contents.\n\n\
-    Existing znodes keep their type, because clients cannot see which are containers or have a TTL. If the leader is a zkd \
-    server, versions and sequence numbers are raised to those in the file; --diff does not show this.\n\n\
+    Existing znodes keep their type, because clients cannot see which are containers or have a TTL. Versions and sequence \
+    numbers are raised to those in the file; --diff does not show this. That needs a zkd server as the leader. With another leader, \
+    an import that would leave them lower is refused, unless you pass --reset-counters.\n\n\
     Exit status:\n  \
     0  The import succeeded, or --diff found no differences.\n  \
     1  The import failed, or --diff found differences.\n  \
@@ -67,6 +69,9 @@ pub struct ImportArgs {
     /// Also delete znodes in the subtree that are not in the file. Ephemeral znodes and their ancestors are kept.
     #[arg(long)]
     delete: bool,
+    /// Import even if the leader is not a zkd server, so that versions and sequence numbers stay lower than in the file.
+    #[arg(long)]
+    reset_counters: bool,
     /// Write nothing, and show what --on-conflict replace would change.
     #[arg(long)]
     diff: bool,
@@ -139,6 +144,9 @@ impl Import<'_> {
         let (mut total, mut fruitless) = (Written::default(), 0);
         let (counts, counters, deleted) = loop {
             let counts = self.compare()?;
+            if total.znodes == 0 {
+                self.refuse_lower_counters()?;
+            }
             let extra = self.find_extra()?;
             let batch_bytes = check_sizes(&mut self.file, &self.survey, &self.target, &import_id)?;
             if std::mem::take(&mut lacks_parents) {
@@ -167,6 +175,13 @@ impl Import<'_> {
                 }
             }
         };
+        if counters.is_unsupported && !self.args.reset_counters {
+            bail!(
+                "the import is not complete: all znodes were written, but {} have a lower version or next_sequence than in the \
+                 file, because the leader is no longer a zkd server; run it again once a zkd server leads",
+                counters.refused
+            );
+        }
         let kept = if self.args.on_conflict == OnConflict::Skip { counts.different } else { 0 };
         if self.remote.json {
             print_text(&json_line(&json!({
@@ -239,6 +254,25 @@ impl Import<'_> {
             "nothing was written, because {count} znodes differ from those of the server. --diff shows all differences; --on-conflict skip \
              keeps the server's znodes, and --on-conflict replace those of the file.\n  {}{more}",
             conflicts.join("\n  "),
+        )
+    }
+
+    /// Fails before anything is written if the znodes would get lower counters than in the file.
+    fn refuse_lower_counters(&mut self) -> anyhow::Result<()> {
+        if self.args.reset_counters
+            || self.survey.znodes_with_counters == 0
+            || self.in_whole_tree(|client, _| can_raise_counters(client))?
+        {
+            return Ok(());
+        }
+        let Some(path) = first_with_lower_counters(&mut self.file, &self.survey, &self.target, &self.interrupt)? else {
+            return Ok(());
+        };
+        bail!(
+            "nothing was written, because {} would get a lower version or next_sequence than in the file, and only a zkd leader \
+             can raise them. Versions and sequence numbers would be used twice, and new sequential znodes could sort before the \
+             imported ones. Import while a zkd server leads, or add --reset-counters if no application depends on those numbers",
+            Safe(&path)
         )
     }
 

@@ -187,6 +187,11 @@ impl Survey {
         self.places[index]
     }
 
+    /// The index of the object with this path.
+    pub(super) fn index_of(&self, path: &str) -> Option<usize> {
+        self.indexes.get(&self.hasher.hash_one(path)).map(|index| *index as usize)
+    }
+
     /// Whether the file has this path.
     pub(super) fn contains(&self, path: &str) -> bool {
         self.indexes.contains_key(&self.hasher.hash_one(path))

@@ -102,6 +102,19 @@ def check_apache_follower(binary, lines):
         ensemble.assert_no_errors()
 
 
+def check_lower_counters(zkd, whole, address, client):
+    """Apache cannot raise counters, so it gets only those imports that need no raising."""
+    for to in (address, address + "/chroot"):
+        assert run_import(zkd, whole, to, "--to", "/copies/1", "--parents") == 1, "an import has reset counters without the flag"
+    assert not {"copies", "chroot"} & set(client.children("/")), "a refused import has written"
+    queue = '{"path":"/","data":"%s","version":%d,"next_sequence":%d}\n{"path":"/a"}\n'
+    for fields, expected in ((("x", 0, 2), 1), (("x", 1, 1), 1), (("x", 0, 1), 0), (("x", 0, 1), 0), (("x", 0, 2), 1), (("x", 1, 1), 1),
+                             (("y", 2, 1), 1), (("y", 1, 1), 0)):
+        code = run_import(zkd, queue % fields, address, "--to", "/plain", "--on-conflict", "replace")
+        assert code == expected, "the import of %s exited with status %d" % (fields, code)
+    assert run_import(zkd, whole, address, "--to", "/app", *AUTH) == 0, "znodes that have their counters already were refused"
+
+
 def main():
     args = argument_parser(__doc__).parse_args()
     with Apache39(extra=SETTINGS) as apache, Zkd(args.zkd, extra=SETTINGS) as zkd:
@@ -118,8 +131,9 @@ def main():
 
         whole = export(args.zkd, apache.data_dir, "/app")
         assert '"ttl_ms":3600000' in whole and '"container":true' in whole, "TTL or container is missing"
-        for server, address in ((zkd, zkd_address), (apache, apache_address)):
-            code = run_import(args.zkd, whole, address, "--to", "/copies/1", "--parents")
+        check_lower_counters(args.zkd, whole, apache_address, client)
+        for server, address, options in ((zkd, zkd_address, []), (apache, apache_address, ["--reset-counters"])):
+            code = run_import(args.zkd, whole, address, "--to", "/copies/1", "--parents", *options)
             assert code == 0, "the import into %s ended with %d" % (server.name, code)
             copy = export(args.zkd, server.data_dir, "/copies/1")
             # Apache cannot raise counters.
