@@ -66,11 +66,15 @@ def build(edits: Edits) -> Path:
     return Path(shutil.move(target / "debug" / "zkd-switched", copy / "zkd"))
 
 
+# The replay for persistent watches has limits that a client cannot see. The checked runs stay within them.
+NOT_PROMISED = {"watch-catch-up"}
+
+
 def check_lists(bugs: list[Bug]) -> None:
     """The page, the checker and the bugs must have the same promises, and the checker must not pass an empty history."""
     checked = set(checker.promises())
     documented = set(re.findall(r"(?m)^\| `([a-z-]+)` \|", (ROOT / "docs/application-guide/guarantees.md").read_text()))
-    for place, names in ("docs/application-guide/guarantees.md", documented), ("planted_bugs.toml", {bug["breaks"] for bug in bugs}):
+    for place, names in ("docs/application-guide/guarantees.md", documented ^ NOT_PROMISED), ("planted_bugs.toml", {bug["breaks"] for bug in bugs}):
         if names != checked:
             sys.exit(f"only one of {place} and the checker has the promises {', '.join(sorted(names ^ checked))}")
     done = subprocess.run([sys.executable, HERE / "check.py", "--history", os.devnull], capture_output=True, text=True, check=False)

@@ -33,6 +33,7 @@ var promises = []struct {
 	{"watch-once", apacheToo, "events", checkWatchOnce},
 	{"persistent-watch", apacheToo, "changes while connected", checkPersistentWatch},
 	{"exact-events", apacheToo, "events", checkExactEvents},
+	// The page does not promise this, because the replay has limits. The checked runs stay within them.
 	{"watch-catch-up", zkdOnly, "changes across a reconnection", checkWatchCatchUp},
 	{"exclusive-lock", apacheToo, "writes of lock holders", checkExclusiveLock},
 	{"live-session", apacheToo, "sessions that outlasted their timeout", checkLiveSession},
