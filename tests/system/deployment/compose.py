@@ -11,12 +11,14 @@ Bitnami's and of Confluent's. Needs Linux and root. It has a network of its own,
     apache      one server on data that Apache wrote; Apache then takes them back
     ensembles   three servers of each tag, with variables of other images among their own, through `down` and `up`
     volumes     no server starts on an empty database while its data are elsewhere
+    losses      the step that accepts a loss works in a container that exits at once
     logins      no demand for a login and no server ID is dropped
     scripts     the images' scripts, called by a shell; users; orphans
     upgrade     from the image of 0.4.0; only with --previous, and needs git's history
 """
 import io
 import os
+import re
 import subprocess
 import sys
 import tarfile
@@ -28,6 +30,7 @@ from support.codes import SESSION_CLOSED_REQUIRE_SASL_AUTH
 from support.comparisons import assert_equal
 from support.containers import ROOT, run
 from support.engine import Project, engine, enter_own_host
+from support.engine import podman as run_podman
 from support.program import argument_parser, run_parts
 from support.servers import Apache39
 from support.waiting import wait_until
@@ -215,7 +218,7 @@ def check_volumes(podman):
     volumes = written_by_apache(podman, CONFLUENT)
     with podman.run(default, CONFLUENT.env, {data: volumes[data]}) as container:
         container.expect_refusal("its transaction logs are not in " + log, "-confluent")
-    (volumes[data] / "initialize").touch()
+        (volumes[data] / "initialize").write_text(loss_of(container))
     with podman.run(confluent, CONFLUENT.env, {data: volumes[data]}) as container:
         container.expect_serving()
         assert "no named volume is mounted for " + log in container.log_text()
@@ -244,11 +247,7 @@ def check_volumes(podman):
     own = {path: podman.new_directory(1000) for path in OFFICIAL.volumes}
     for path, found in (("/opt/zk", "/opt/zk/zookeeper/data"), ("/data/backup", "/data/backup/zookeeper/data")):
         with podman.run(podman.image("official"), {}, {**own, path: volume}) as container:
-            container.expect_refusal("but %s has" % found, "create the file /data/initialize")
-    (own["/data"] / "initialize").touch()
-    for _ in ("start", "restart"):
-        with podman.run(podman.image("official"), {}, {**own, "/opt/zk": volume}) as container:
-            container.expect_serving()
+            container.expect_refusal("but %s has" % found, "> /data/initialize")
 
     template = podman.new_file("dataDir=%s\nclientPort=2181\n" % data)
     mounts = {data: podman.new_directory(1000), TEMPLATE: template}
@@ -257,6 +256,43 @@ def check_volumes(podman):
             container.expect_serving()
             use(container.address)
     return "no server starts on an empty database while its data are elsewhere, and the others start"
+
+
+def loss_of(container):
+    container.expect_refusal("To accept the loss instead")
+    return re.findall(r"echo (loss-\w+) >", container.log_text())[-1]
+
+
+def check_losses(podman):
+    [other] = written_by_apache(podman, BITNAMI).values()
+    default = podman.image("shell")
+    # The data of another image, a database in any volume, and a volume that the server would not use.
+    for image, env, data, mounts in (
+            (default, {}, "/data", {"/data": podman.new_directory(1000), "/bitnami": other}),
+            (podman.image("confluent"), CONFLUENT.env, CONFLUENT.volumes[0], {**new_volumes(podman, CONFLUENT), "/opt/zk": other}),
+            (podman.image("bitnami"), OPEN, "/bitnami/zookeeper/data", {"/data": podman.new_directory(1000)})):
+        with podman.run(image, env, mounts) as container:
+            name = loss_of(container)
+            # The commands of docs/operator-guide/containers.md.
+            for text in ("", "loss-00000000\n", name + "\n"):
+                assert_equal("the name of the loss", loss_of(container), name)
+                run_podman("cp", podman.new_file(text), "%s:%s/initialize" % (container.name, data))
+                run_podman("start", container.name)
+            container.expect_serving()
+            run_podman("restart", container.name)
+            container.expect_serving()
+
+    own = {path: podman.new_directory(1000) for path in OFFICIAL.volumes}
+    with podman.run(default, {}, {**own, "/bitnami": other}) as container:
+        name = loss_of(container)
+    with podman.run(default, {"ZKD_ACCEPT_LOSS": "yes"}, own) as container:
+        container.expect_refusal("expected the name of a loss")
+    for env in ({"ZKD_ACCEPT_LOSS": name}, {"ZKD_ACCEPT_LOSS": name}, {}):
+        with podman.run(default, env, {**own, "/bitnami": other}) as container:
+            container.expect_serving()
+    with podman.run(default, {"ZKD_ACCEPT_LOSS": name}, {**own, "/var/lib/zookeeper/data": other / BITNAMI.data}) as container:
+        assert loss_of(container) != name, "another loss has the same name"
+    return "only the name of a loss accepts it, from a copied file or from the variable, and the server can then restart"
 
 
 def check_logins(podman):
@@ -414,7 +450,7 @@ def main():
     args = parser.parse_args()
     enter_own_host()
     parts = {"tags": check_tags, "apache": check_apache, "ensembles": check_ensembles, "volumes": check_volumes,
-             "logins": check_logins, "scripts": check_scripts}
+             "losses": check_losses, "logins": check_logins, "scripts": check_scripts}
     if args.previous:
         parts["upgrade"] = lambda podman: check_upgrade(podman, args.previous.resolve())
     with engine(args.zkd) as podman:

@@ -37,6 +37,7 @@ NOT_RUN = {
     "connecting.md: Through a tunnel or a published port": "needs sshd; see tests/process/tunnels.rs",
     "containers.md: Build the image": "needs Docker; deployment/compose.py loads the images into Podman",
     "containers.md: Check before you change the image": "needs Docker",
+    "containers.md: Accept a loss": "needs Docker; deployment/compose.py runs the commands with Podman",
     "guarantees.md: Check them yourself": "takes more than 20 minutes; scripts/test-peers runs one minute of guarantees/check.py",
     "installation.md: Install on Debian or Ubuntu": "needs the package and systemd; see deployment/packages.py",
     "installation.md: Install the RPM": "needs dnf; deployment/packages.py installs the RPM with rpm",

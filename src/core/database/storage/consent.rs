@@ -120,6 +120,15 @@ impl AcceptedLoss {
     }
 }
 
+/// Whether an operator has accepted this loss with these data before. That matters only for a loss which every start finds again.
+///
+/// # Errors
+/// Disk errors.
+pub fn was_accepted(disk: &dyn Disk, loss: &Loss) -> io::Result<bool> {
+    let words = loss.0.replace(char::is_control, " ");
+    Ok(accepted_losses(disk)?.lines().any(|line| line.split_once(' ').is_some_and(|(_name, rest)| rest == words)))
+}
+
 fn accepted_losses(disk: &dyn Disk) -> io::Result<String> {
     let bytes = read_if_exists(disk, Dir::Snapshots, ACCEPTED_FILE)?.unwrap_or_default();
     Ok(String::from_utf8_lossy(&bytes).lines().flat_map(|line| [line, "\n"]).collect())

@@ -2,18 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::bail;
+use zkd_core::database::storage::consent::Loss;
+use zkd_core::database::storage::snapshot_files::SnapshotFile;
 use zkd_io::disk::VERSION_DIR;
 use zkd_io::terminal::safe_text::Safe;
 
+use super::accepted_losses::AcceptedLosses;
 use super::directories::{Directories, was_used};
 use super::environment::Environment;
 use super::image::{Image, Tag};
 use super::mounted_databases::{Search, database_files, file_names, has_data, search};
 use super::mounts::{Mounts, Storage, resolved};
 
-/// With this file in `dataDir`, the operator says that the server may start without data, as in Apache ZooKeeper.
-const MARKER: &str = "initialize";
 /// What a new volume for ZooKeeper may contain. A volume with other files is mounted for another purpose.
 const USUAL_FILES: [&str; 5] = ["data", "log", "lost+found", "myid", VERSION_DIR];
 
@@ -24,73 +24,96 @@ struct OtherDirectory {
     image: Option<Image>,
 }
 
-pub(super) fn check(environment: &Environment, own: &Directories, mounts: &Mounts) -> anyhow::Result<()> {
-    if !own.data.join(MARKER).exists() {
-        if !own.all().any(has_data) {
-            refuse_other_directories(environment, own, mounts)?;
-        }
-        check_lost_logs(environment, own, mounts)?;
+pub(super) fn check(
+    environment: &Environment,
+    own: &Directories,
+    mounts: &Mounts,
+    losses: &AcceptedLosses<'_>,
+) -> anyhow::Result<()> {
+    if !own.all().any(has_data) {
+        let others = other_directories(environment, own);
+        check_other_databases(environment, own, &others, losses)?;
+        check_mounted_databases(own, mounts, losses)?;
+        check_unused_volume(environment, own, mounts, &others, losses)?;
     }
+    check_lost_logs(environment, own, mounts, losses)?;
     warn_of_missing_volume(environment, own, mounts);
     Ok(())
 }
 
-fn refuse_other_directories(environment: &Environment, own: &Directories, mounts: &Mounts) -> anyhow::Result<()> {
-    let others = other_directories(environment, own);
-    let data = own.data.display();
-    if let Some(other) = others.iter().find(|other| has_data(&other.path)) {
-        bail!(
-            "{data} has no data, but {} has, so the server is not started; {}; {}",
-            other.path.display(),
-            remedy(environment, own, other),
-            start_empty(own)
-        );
-    }
-    check_mounted_databases(own, mounts)?;
+fn check_other_databases(
+    environment: &Environment,
+    own: &Directories,
+    others: &[OtherDirectory],
+    losses: &AcceptedLosses<'_>,
+) -> anyhow::Result<()> {
+    let with_data: Vec<_> = others.iter().filter(|other| has_data(&other.path)).collect();
+    let Some(first) = with_data.first() else { return Ok(()) };
+    let refusal = format!(
+        "{} has no data, but {} has, so the server is not started; {}",
+        own.data.display(),
+        first.path.display(),
+        remedy(environment, own, first)
+    );
+    losses.require(&unused_data(with_data.iter().map(|other| other.path.as_path())), &refusal)
+}
+
+fn unused_data<'a>(dirs: impl Iterator<Item = &'a Path>) -> Loss {
+    let dirs: Vec<_> = dirs.map(|dir| dir.display().to_string()).collect();
+    Loss(format!("the data in {}", dirs.join(" and ")))
+}
+
+fn check_unused_volume(
+    environment: &Environment,
+    own: &Directories,
+    mounts: &Mounts,
+    others: &[OtherDirectory],
+    losses: &AcceptedLosses<'_>,
+) -> anyhow::Result<()> {
     if mounts.storage(&own.data) == Storage::Volume {
         return Ok(());
     }
     let is_meant =
         |other: &&OtherDirectory| mounts.storage(&other.path) == Storage::Volume && is_new_volume(&other.path);
-    if let Some(other) = others.iter().find(is_meant) {
-        bail!(
-            "a volume is mounted for {}, but the data would be in {data}, and be lost with the container, so the server is not \
-             started; {}, and copy any data from the previous container's unnamed volumes there; if the data need not be kept, \
-             remove that mount",
-            other.path.display(),
-            remedy(environment, own, other)
-        );
-    }
-    Ok(())
+    // The data in a volume are the subject of another check.
+    let Some(other) = others.iter().filter(is_meant).find(|other| !has_data(&other.path)) else { return Ok(()) };
+    let (data, volume) = (own.data.display(), other.path.display());
+    let refusal = format!(
+        "a volume is mounted for {volume}, but the data would be in {data}, and be lost with the container, so the server is not \
+         started; {}, and copy any data from the previous container's unnamed volumes there; if the data need not be kept, \
+         remove that mount",
+        remedy(environment, own, other)
+    );
+    losses.require(&Loss(format!("all that is written to {data} instead of the volume for {volume}")), &refusal)
 }
 
-fn check_mounted_databases(own: &Directories, mounts: &Mounts) -> anyhow::Result<()> {
+fn check_mounted_databases(own: &Directories, mounts: &Mounts, losses: &AcceptedLosses<'_>) -> anyhow::Result<()> {
     let results: Vec<_> = mounts.volumes().map(|volume| (volume, search(volume))).collect();
     let is_other = |dir: &Path| own.all().all(|own| resolved(own) != dir);
     let found = results.iter().find_map(|(_, result)| match result {
-        Search::Found(dir) if is_other(dir) => Some(dir.display().to_string()),
+        Search::Found(dir) if is_other(dir) => Some(dir),
         Search::Found(_) | Search::Nothing | Search::Incomplete => None,
     });
-    match found {
-        // A server that has run here was told to start beside that database, and must be able to restart.
-        Some(other) if was_used(&own.data) => {
-            tracing::warn!("the server starts empty, and does not use the database in {}", Safe(&other));
+    let Some(found) = found else {
+        for (volume, _) in results.iter().filter(|(_, result)| *result == Search::Incomplete) {
+            let volume = volume.display().to_string();
+            tracing::warn!("the server starts empty, and has not searched all of {} for its data", Safe(&volume));
         }
-        Some(other) => bail!(
-            "{} has no data, but {other} has, so the server is not started; if they are this server's, {}; they may also be a \
-             backup or another server's: {}, or, for a member that has lost its data, an empty directory {VERSION_DIR} there",
-            own.data.display(),
-            where_to_mount(own),
-            start_empty(own)
-        ),
-        None => {
-            for (volume, _) in results.iter().filter(|(_, result)| *result == Search::Incomplete) {
-                let volume = volume.display().to_string();
-                tracing::warn!("the server starts empty, and has not searched all of {} for its data", Safe(&volume));
-            }
-        }
+        return Ok(());
+    };
+    let other = found.display().to_string();
+    // A server that has run here must be able to restart, even if a backup or another server's database has appeared since.
+    if was_used(&own.data) {
+        tracing::warn!("the server starts empty, and does not use the database in {}", Safe(&other));
+        return Ok(());
     }
-    Ok(())
+    let refusal = format!(
+        "{} has no data, but {other} has, so the server is not started; they may be a backup or another server's, but if they are \
+         this server's, {}",
+        own.data.display(),
+        where_to_mount(own)
+    );
+    losses.require(&unused_data([found.as_path()].into_iter()), &refusal)
 }
 
 fn other_directories(environment: &Environment, own: &Directories) -> Vec<OtherDirectory> {
@@ -123,18 +146,20 @@ fn where_to_mount(own: &Directories) -> String {
     format!("mount the volumes at {}", dirs.join(" and "))
 }
 
-fn start_empty(own: &Directories) -> String {
-    format!("to start without those data, create the file {}", own.data.join(MARKER).display())
-}
-
 /// Apache creates `version-2` in both directories. If only that of the snapshots is left, the volume of the logs is lost.
-fn check_lost_logs(environment: &Environment, own: &Directories, mounts: &Mounts) -> anyhow::Result<()> {
+fn check_lost_logs(
+    environment: &Environment,
+    own: &Directories,
+    mounts: &Mounts,
+    losses: &AcceptedLosses<'_>,
+) -> anyhow::Result<()> {
     let Some(log) = &own.log else { return Ok(()) };
     let files = database_files(&own.data);
-    let has_snapshot = files.iter().any(|name| name.starts_with("snapshot."));
+    let snapshots = files.iter().filter_map(|name| SnapshotFile::parse(name));
+    let Some(newest) = snapshots.map(|file| file.zxid).max() else { return Ok(()) };
     // The recovery knows more in these cases: how far zkd has logged, or that the logs are in the wrong directory.
     let is_left_to_recovery = files.iter().any(|name| name == "lastLoggedZxid" || name.starts_with("log."));
-    if !has_snapshot || was_used(log) || is_left_to_recovery {
+    if was_used(log) || is_left_to_recovery {
         return Ok(());
     }
     let (data, log_name) = (own.data.display().to_string(), log.display().to_string());
@@ -151,11 +176,11 @@ fn check_lost_logs(environment: &Environment, own: &Directories, mounts: &Mounts
         return Ok(());
     }
     let advice = if was_dropped { format!("; {}", environment.image.advice()) } else { String::new() };
-    bail!(
+    let refusal = format!(
         "a server has used {data}, but its transaction logs are not in {log_name}, so the server is not started; they may be in an \
-         unnamed volume of the previous container: mount that volume at {log_name}{advice}; {}",
-        start_empty(own)
-    )
+         unnamed volume of the previous container: mount that volume at {log_name}{advice}"
+    );
+    losses.require(&Loss(format!("the transaction logs after the snapshot at {newest}")), &refusal)
 }
 
 /// A container without any volume is meant to forget. One with a volume for only a part of its data is not.

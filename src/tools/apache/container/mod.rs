@@ -4,6 +4,7 @@
 //! It writes the configuration and `myid` from environment variables, and then executes the command that it was given. A pod's
 //! command can bypass the entry point, so the checks of the volumes are made by the server itself, in [`check_server`].
 
+mod accepted_losses;
 mod bitnami;
 mod config_files;
 mod confluent;
@@ -33,6 +34,7 @@ use clap::Args;
 use zkd_core::config::Config;
 use zkd_io::terminal::report_error;
 
+use self::accepted_losses::AcceptedLosses;
 pub(crate) use self::config_files::client_login;
 use self::directories::Directories;
 use self::environment::Environment;
@@ -73,7 +75,9 @@ pub fn check_server(config: &Config) -> anyhow::Result<()> {
     }
     let environment = Environment::read()?;
     let directories = Directories { data: config.data_dir.clone(), log: config.data_log_dir.clone() };
-    misplaced_data::check(&environment, &directories, &Mounts::read())?;
+    let losses = AcceptedLosses { environment: &environment, own: &directories, server: config.my_id };
+    losses.write_name_from_variable()?;
+    misplaced_data::check(&environment, &directories, &Mounts::read(), &losses)?;
     user::check_access(&environment, &directories)?;
     server_id::check(&environment, config)
 }
