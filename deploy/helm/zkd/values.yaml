@@ -12,6 +12,8 @@ minServerId: 1
 zooServers: ""
 # Skips the checks against the running ensemble, in the release's revision with this number only. A refusal names the number.
 skipChecksInRevision: 0
+# The name of a loss of data that a server has printed, such as loss-5d1e07a3. It lets that server go on without the data, once.
+acceptLoss: ""
 
 # ---- The image ----
 

@@ -9,6 +9,7 @@ and runs the pods in network namespaces. Each part has another combination of Ku
     from_one   One server becomes three, with TLS and passwords everywhere and without a plaintext port.
     values     A release of Bitnami's chart keeps its data. Servers start with each kind of TLS secret, and with a user's zoo.cfg.
     repairs    A stuck rollout is taken back. Changes that cannot be rolled out are made with a full restart.
+    losses     The value acceptLoss reaches a pod without a rolling restart.
 
 Takes about two minutes.
 """
@@ -31,7 +32,7 @@ from support.client_threads import ClientThreads
 from support.codes import EPHEMERAL, SESSION_EXPIRED, SESSION_MOVED
 from support.comparisons import assert_equal
 from support.containers import Image, enter_own_network
-from support.control_plane import KUBERNETES_VERSIONS, ControlPlane
+from support.control_plane import KUBERNETES_VERSIONS, ControlPlane, path_of
 from support.helm import BITNAMI_CHART, CHART, Release
 from support.kubelet import MISSING_TAG, Kubelet
 from support.program import argument_parser
@@ -312,9 +313,29 @@ def check_repairs(kubelet):
     return "a stuck rollout was taken back; ports, TLS and passwords were changed with a full restart"
 
 
+def check_accepted_loss(kubelet):
+    """The commands of the chart's README. compose.py checks that the name accepts a loss."""
+    ensemble = Ensemble(kubelet, "4", "losses")
+
+    def pods_with_name():
+        return [pod.name for pod in ensemble.ready_pods() if {"name": "ZKD_ACCEPT_LOSS", "value": "loss-5d1e07a3"} in pod.spec["env"]]
+
+    ensemble.roll_out("")
+    ensemble.write("/before")
+    others = ensemble.ready_pods()[1:]
+    ensemble.apply("", "--reuse-values", "--set", "acceptLoss=loss-5d1e07a3,updateStrategy.type=OnDelete")
+    wait_until(lambda: ensemble.stateful_set()["status"]["observedGeneration"] == 2, "the controller does not see the upgrade")
+    ensemble.cluster.call("DELETE", path_of(ensemble.namespace, "pods", "zk-zkd-0"))
+    wait_until(lambda: kubelet.check() or pods_with_name() == ["zk-zkd-0"], "the deleted pod does not get the name")
+    ensemble.expect_data(["/before"])
+    ensemble.roll_out("", "--reuse-values", "--set", "acceptLoss=,updateStrategy.type=RollingUpdate")
+    assert_equal("the pods with the name, and those that were not restarted", (pods_with_name(), ensemble.ready_pods()[1:]), ([], others))
+    return "acceptLoss reaches one pod, and does no harm there if it names no loss"
+
+
 # The version of Kubernetes for each part.
 PARTS = {"scaling": ("1.33", check_scaling), "from_one": ("1.33", check_from_one), "values": ("1.34", check_values),
-         "repairs": ("1.34", check_repairs)}
+         "repairs": ("1.34", check_repairs), "losses": ("1.33", check_accepted_loss)}
 
 
 def main():

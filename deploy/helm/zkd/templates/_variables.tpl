@@ -37,6 +37,7 @@
   "RUST_LOG" (lower .Values.logLevel)
 -}}
 {{- with .Values.snapCount }}{{ $_ := set $plain "ZOO_SNAPCOUNT" . }}{{ end }}
+{{- with .Values.acceptLoss }}{{ $_ := set $plain "ZKD_ACCEPT_LOSS" . }}{{ end }}
 {{- /* Entries from the user need not have the names of the pods. */}}
 {{- if or .Values.zooServers .Values.configuration .Values.existingConfigmap }}
 {{- $_ := set $plain "ZOO_MIN_SERVER_ID" .Values.minServerId }}
