@@ -12,6 +12,7 @@ use zkd_core::database::pipeline::{
     ClientConnection, Database, FrameArrival, ServerStatistics, SessionRequest, SharedDatabase, receive,
 };
 use zkd_core::database::storage::Durable;
+use zkd_core::database::storage::consent::Consent;
 use zkd_core::database::storage::epochs::Epochs;
 use zkd_core::database::tree::{Tree, TreeOptions, TtlEncoding};
 use zkd_core::replication::peer::{Input, Output, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, StateMachine};
@@ -56,6 +57,8 @@ impl Server {
             history: vec![],
             durable: Durable::after_flush(Zxid::ZERO),
             replayed_txns: 0,
+            consent: Consent::default(),
+            has_accepted_loss: false,
             epochs: Epochs::default(),
             committed: Zxid::ZERO,
             record: Some(EnsembleRecord::default()),

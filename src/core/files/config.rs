@@ -30,6 +30,8 @@ pub struct FilesConfig {
     pub sync_bytes_max: u64,
     /// The absolute path of `dataLogDir`, for operators who search for a missing log.
     pub data_log_dir: String,
+    /// The ID of a member; `None` on a standalone server.
+    pub(super) member: Option<Sid>,
     /// Whether the other members can elect a leader without this one.
     pub(super) is_dispensable: bool,
 }
@@ -47,8 +49,9 @@ impl FilesConfig {
             history_bytes_max: usize::MAX,
             sync_bytes_max: u64::MAX,
             data_log_dir: String::new(),
+            member: member.map(|(me, _)| me),
             is_dispensable: member
-                .is_some_and(|(me, known)| can_be_repaired(me, known.committed(), known.has_oracle())),
+                .is_some_and(|(me, known)| can_be_repaired(me, known.committed(), settings.quorum.oracle.is_some())),
         }
     }
 

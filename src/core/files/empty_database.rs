@@ -6,7 +6,7 @@
 
 use std::io::{self, ErrorKind};
 
-use crate::database::storage::disk::{Dir, Disk};
+use crate::database::storage::disk::{Dir, Disk, write_text};
 use crate::database::storage::epochs::{EpochError, EpochFile, read_epoch, write_epoch};
 
 /// Takes the place of the marker `initialize`, which the first start removes, until a start finds that the database is not empty.
@@ -16,9 +16,7 @@ const INITIALIZED_FILE: &str = "initialized";
 /// leader's epoch with it. The decision is stored, so that it holds after a restart.
 pub(super) fn may_vote_empty(disk: &dyn Disk, has_marker: bool) -> io::Result<bool> {
     if has_marker {
-        let text = b"An operator has allowed this server to vote with an empty database.\n";
-        disk.replace(Dir::Snapshots, INITIALIZED_FILE, &mut |out| out.write_all(text))?;
-        return Ok(true);
+        return note_initialized(disk).map(|()| true);
     }
     let (current, accepted) = match (read_epoch(disk, EpochFile::Current), read_epoch(disk, EpochFile::Accepted)) {
         (Ok(current), Ok(accepted)) => (current.unwrap_or(-1), accepted.unwrap_or(-1)),
@@ -35,6 +33,11 @@ pub(super) fn may_vote_empty(disk: &dyn Disk, has_marker: bool) -> io::Result<bo
         write_epoch(disk, EpochFile::Current, -1).map_err(io::Error::other)?;
     }
     Ok(false)
+}
+
+/// An operator has allowed an empty database.
+pub(super) fn note_initialized(disk: &dyn Disk) -> io::Result<()> {
+    write_text(disk, INITIALIZED_FILE, "An operator has allowed this server to vote with an empty database.\n")
 }
 
 /// The database is not empty, so the permission has ended.

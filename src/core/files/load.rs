@@ -1,7 +1,7 @@
 //! Loads a server's database, and decides whether it may serve with what it has found (storage.md 7).
 //!
 //! The disk changes only after everything was read and found good. Then traces of a crash are removed: an incomplete
-//! last write is cut off, a log file without content is deleted. Damage that a crash does not explain is an error: the
+//! last write is kept and cut off, a log file without content is deleted. Damage that a crash does not explain is an error: the
 //! files stay as they are. A member may then repair itself. Otherwise the server does not start, and the
 //! message tells the operator what to do.
 
@@ -10,26 +10,22 @@ use std::io;
 use tracing::warn;
 
 use super::empty_database::{forget_initialized, may_vote_empty};
-use super::repair::remove_marker;
+use crate::database::storage::consent::{Consent, remove_initialize_file};
 use crate::database::storage::damage::{is_damage, mend_end_byte};
 use crate::database::storage::disk::{read_if_exists, temporary_name};
 use crate::database::storage::epochs::{EpochError, EpochFile, Epochs, open_epochs, read_epoch};
 use crate::database::storage::flushed_zxid::{Flushed, read_flushed};
 use crate::database::storage::last_logged::{read_last_logged, remove_last_logged, write_incomplete};
-use crate::database::storage::log_files::{LogFile, Tail, TailKind, list_logs};
+use crate::database::storage::log_files::{LogFile, TailKind, list_logs};
 use crate::database::storage::recovery::{
     DatabaseOrigin, LAST, MissingTxns, Recovered, RecoveryError, RecoveryNote, RecoveryOptions, RecoveryTarget,
     ReplayRange, Replayed, load_snapshot, replay,
 };
 use crate::database::storage::remains::Remains;
-use crate::database::storage::repair::{Damage, REPAIR_MARKER};
+use crate::database::storage::repair::{Damage, DamageCause, REPAIR_MARKER};
 use crate::database::storage::txn_log::HEADER_LENGTH;
 use crate::database::storage::{Dir, Disk, Durable, MemoryDisk};
 use crate::wire::ids::{Epoch, Zxid};
-
-const MARKER: &str = "initialize";
-/// zkServer-initialize.sh puts the marker into dataDir, and the Apache server looks for it in dataLogDir.
-const MARKER_DIRS: [Dir; 2] = [Dir::DataRoot, Dir::LogRoot];
 
 /// Reads the database from disk into `target`.
 ///
@@ -40,7 +36,7 @@ pub fn recover(
     options: &RecoveryOptions,
     target: &mut impl RecoveryTarget,
 ) -> Result<Recovered, RecoveryError> {
-    let marker = has_marker(disk)?;
+    let marker = Consent::read(disk, String::new(), None)?.declares_new_database();
     let mut notes = Vec::new();
     if marker {
         notes.push(RecoveryNote::MarkerFound);
@@ -59,12 +55,10 @@ pub fn recover(
         DatabaseOrigin::Lost => Replayed::nothing(Zxid(-1)),
     };
     // A last txn that is complete but damaged may have been acknowledged, so only an operator may give it up.
-    if let Some(error) = log.altered_tail.take()
-        && !marker
-    {
+    if let Some(error) = log.altered_tail.take() {
         return Err(error.into());
     }
-    let mut is_lost = has_lost_txns(disk, options, marker, &log, &mut notes)?;
+    let mut is_lost = has_lost_txns(disk, options, &log, &mut notes)?;
     // A standalone server logs the sessions of clients that only read.
     let is_empty = log.last == Zxid::ZERO || (log.last.epoch() == 0 && target.is_untouched());
     let needs_permission = is_empty && options.is_ensemble_member && !options.autocreate;
@@ -90,7 +84,7 @@ pub fn recover(
         DatabaseOrigin::TrustedLogs => notes.push(RecoveryNote::EmptySnapshotTrusted),
         DatabaseOrigin::Lost | DatabaseOrigin::New => {}
     }
-    let remaining_logs = log.mend(disk, &mut notes)?;
+    let remaining_logs = log.mend(disk, options, &mut notes)?;
     for file in remaining_logs {
         disk.sync_file(Dir::Logs, &file.name)?;
     }
@@ -100,7 +94,7 @@ pub fn recover(
     disk.sync_dir(Dir::Logs)?;
     // The marker of a new database stays until the first snapshot is written.
     if marker && origin != DatabaseOrigin::New {
-        remove_initialize_marker(disk)?;
+        remove_initialize_file(disk)?;
     }
     Ok(Recovered { last_zxid, durable: Durable::after_flush(last_zxid), origin, replayed, notes })
 }
@@ -110,7 +104,6 @@ pub fn recover(
 fn has_lost_txns(
     disk: &dyn Disk,
     options: &RecoveryOptions,
-    marker: bool,
     log: &Replayed,
     notes: &mut Vec<RecoveryNote>,
 ) -> Result<bool, RecoveryError> {
@@ -125,10 +118,6 @@ fn has_lost_txns(
         Flushed::UpTo(last) if last.zxid > found => (Some(last), false),
         other => (None, other == Flushed::Copied),
     };
-    // Files are missing, unless they were created while the directory was being copied.
-    let lacks_files = (logged.is_some() && !is_copy) || list_logs(disk)?.is_empty();
-    // A crash does not damage a record that was flushed. Apache does not start with it either.
-    let has_damage = flushed.is_some() && log.tail.as_ref().is_some_and(|tail| tail.kind == TailKind::BadRecord);
     // Of two records from the same epoch, this takes `logged`, which names the directory.
     let newest_record = flushed.into_iter().chain(logged).max_by_key(|last| last.epoch);
     let Some(last) = newest_record else { return Ok(false) };
@@ -138,47 +127,18 @@ fn has_lost_txns(
         return Ok(false);
     }
     let missing = MissingTxns { last, found: found.max(Zxid::ZERO) };
-    if marker {
-        remove_last_logged(disk)?;
-        notes.push(RecoveryNote::LossAccepted(missing));
-        return Ok(false);
-    }
     if options.is_ensemble_member {
         write_incomplete(disk, &missing.last)?;
         notes.push(RecoveryNote::TxnsMissing(missing));
         return Ok(true);
     }
-    // A standalone server has no leader to wait for.
-    if lacks_files || has_damage {
+    // A standalone server has no leader to wait for. In a copy, the records can be newer than the logs that were copied before them.
+    if !is_copy || list_logs(disk)?.is_empty() {
         return Err(RecoveryError::Missing(missing));
     }
     remove_last_logged(disk)?;
     notes.push(RecoveryNote::EndMissing(missing));
     Ok(false)
-}
-
-fn has_marker(disk: &dyn Disk) -> io::Result<bool> {
-    for dir in MARKER_DIRS {
-        if disk.names(dir)?.iter().any(|name| name == MARKER) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Removes the `initialize` marker, if there is one.
-///
-/// # Errors
-/// Disk errors.
-pub(super) fn remove_initialize_marker(disk: &dyn Disk) -> io::Result<()> {
-    for dir in MARKER_DIRS {
-        match disk.remove(dir, MARKER) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-            Ok(()) => disk.sync_dir(dir)?,
-        }
-    }
-    Ok(())
 }
 
 /// The cases of storage.md 7 without a snapshot.
@@ -198,43 +158,30 @@ impl Replayed {
     }
 
     /// Removes the traces of a crash. Returns the files that are still there.
-    fn mend(mut self, disk: &dyn Disk, notes: &mut Vec<RecoveryNote>) -> io::Result<Vec<LogFile>> {
+    fn mend(
+        mut self,
+        disk: &dyn Disk,
+        options: &RecoveryOptions,
+        notes: &mut Vec<RecoveryNote>,
+    ) -> Result<Vec<LogFile>, RecoveryError> {
         for log in self.blank {
             disk.remove(Dir::Logs, &log.name)?;
             disk.sync_dir(Dir::Logs)?;
             notes.push(RecoveryNote::BlankLogRemoved(log.name));
         }
         let Some(tail) = self.tail else { return Ok(self.files) };
-        mend(disk, &tail)?;
-        let is_file_removed = tail.needs_cut() && tail.offset <= HEADER_LENGTH as u64;
-        if is_file_removed {
-            self.files.pop();
+        let kept = tail.keep(disk, options.may_keep_tail)?;
+        if tail.needs_cut() {
+            tail.cut(disk)?;
+            if tail.offset <= HEADER_LENGTH as u64 {
+                self.files.pop();
+            }
+            notes.push(RecoveryNote::TailCut(tail));
+        } else if tail.kind == TailKind::Hole {
+            notes.push(RecoveryNote::HoleLeft(tail));
         }
-        match tail.kind {
-            TailKind::Clean => {}
-            TailKind::Hole => notes.push(RecoveryNote::HoleLeft(tail)),
-            TailKind::Torn | TailKind::BadRecord | TailKind::Reordered => notes.push(RecoveryNote::TailCut(tail)),
-        }
+        notes.extend(kept.map(RecoveryNote::TailKept));
         Ok(self.files)
-    }
-}
-
-/// Cuts off an incomplete or damaged last write, which was never acknowledged. Its good records must go too: the server will use
-/// their zxids for other txns. A file without any other record is removed.
-fn mend(disk: &dyn Disk, tail: &Tail) -> io::Result<()> {
-    if !tail.needs_cut() {
-        return Ok(());
-    }
-    if tail.offset > HEADER_LENGTH as u64 {
-        return disk.truncate(Dir::Logs, &tail.file, tail.offset);
-    }
-    disk.remove(Dir::Logs, &tail.file)?;
-    disk.sync_dir(Dir::Logs)
-}
-
-impl Tail {
-    const fn needs_cut(&self) -> bool {
-        matches!(self.kind, TailKind::Torn | TailKind::BadRecord | TailKind::Reordered)
     }
 }
 
@@ -249,25 +196,25 @@ pub fn recover_or_repair(
     may_repair: bool,
     target: &mut impl RecoveryTarget,
 ) -> Result<(Recovered, Option<Damage>), RecoveryError> {
-    // With the marker `initialize` the operator has decided that this server goes on with what it has.
-    let is_overruled = has_marker(disk)?;
-    let may_repair = may_repair && options.is_ensemble_member && !is_overruled;
+    let may_repair = may_repair && options.is_ensemble_member;
     let is_resumed = disk.names(Dir::Snapshots)?.iter().any(|name| name == REPAIR_MARKER);
-    let reason = if is_resumed && !is_overruled {
+    let damage = |reason: &str, cause| -> Result<_, RecoveryError> {
+        let remains = remains_of(disk, options)?;
+        let epochs = Epochs { current: -1, accepted: promised_epoch(disk, remains.last)? };
+        Ok(Damage { reason: reason.to_owned(), cause, epochs, remains })
+    };
+    let damage = if is_resumed {
         if !options.is_ensemble_member {
             return Err(RecoveryError::RepairUnfinished);
         }
-        "an earlier repair was interrupted".to_owned()
+        damage("an earlier repair was interrupted", Some(DamageCause::UnfinishedRepair))?
     } else {
         match recover(disk, options, target) {
             Ok(recovered) if may_repair => match epoch_damage(disk, recovered.last_zxid)? {
-                Some(reason) => reason.to_owned(),
+                Some(reason) => damage(reason, Some(DamageCause::Epochs))?,
                 None => return Ok((recovered, None)),
             },
-            Ok(recovered) => {
-                remove_marker(disk)?;
-                return Ok((recovered, None));
-            }
+            Ok(recovered) => return Ok((recovered, None)),
             Err(error) => {
                 let was_mended = mend_end_byte(disk, &error, options.body_bytes_max).unwrap_or(false);
                 if was_mended {
@@ -277,24 +224,27 @@ pub fn recover_or_repair(
                 if !may_repair || !is_damage(disk, &error) {
                     return Err(error);
                 }
-                error.to_string()
+                damage(&error.to_string(), DamageCause::of(&error))?
             }
         }
     };
     target.reset();
-    let remains = Remains::read(disk, options.body_bytes_max)?;
-    let epochs = Epochs { current: -1, accepted: promised_epoch(disk, remains.last)? };
     disk.sync_dir(Dir::Snapshots)?;
     disk.sync_dir(Dir::Logs)?;
     let last_zxid = Zxid(-1);
     let origin = DatabaseOrigin::Lost;
     let recovered =
         Recovered { last_zxid, durable: Durable::after_flush(last_zxid), origin, replayed: 0, notes: Vec::new() };
-    Ok((recovered, Some(Damage { reason, is_resumed, epochs, remains })))
+    Ok((recovered, Some(damage)))
+}
+
+/// What can still be read in files that are not loaded.
+pub(super) fn remains_of(disk: &dyn Disk, options: &RecoveryOptions) -> io::Result<Remains> {
+    Remains::read(disk, options.body_bytes_max)
 }
 
 /// Why [`open_epochs`] would refuse the content of the epoch files. It works on copies, so that nothing changes.
-fn epoch_damage(disk: &dyn Disk, last_zxid: Zxid) -> io::Result<Option<&'static str>> {
+pub(super) fn epoch_damage(disk: &dyn Disk, last_zxid: Zxid) -> io::Result<Option<&'static str>> {
     let copies = MemoryDisk::new();
     let current = EpochFile::Current.name();
     for name in [current, EpochFile::Accepted.name(), &temporary_name(current)] {
@@ -311,7 +261,7 @@ fn epoch_damage(disk: &dyn Disk, last_zxid: Zxid) -> io::Result<Option<&'static 
 }
 
 /// The newest epoch that a server is known to have accepted. Its epoch files may be the damaged ones.
-fn promised_epoch(disk: &dyn Disk, last: Zxid) -> io::Result<Epoch> {
+pub(super) fn promised_epoch(disk: &dyn Disk, last: Zxid) -> io::Result<Epoch> {
     let mut in_file = None;
     for file in [EpochFile::Accepted, EpochFile::Current] {
         match read_epoch(disk, file) {

@@ -15,18 +15,23 @@
 //! | `initialized` | `empty_database` | replaced |
 //! | `digestMismatch` | [`suspect_tree`] | replaced |
 //! | `repairInProgress`, `repairHistory` | `repair` | replaced |
-//! | `damaged.*/`, `discarded.*/` | `set_aside` | before the files are gone from `version-2` |
+//! | `acceptedLosses` | `inspection`, `outputs` | replaced, before anything is given up |
+//! | `damaged.*/`, `truncated.*/`, `discarded.*` | `set_aside`, `log_tail` | before the files are gone from `version-2` |
 //! | `lastBackup`, `sharedSettings` | the admin server; [`new_database`] | replaced |
 //!
-//! [`replacement`] writes `version-2.new` beside that directory, and keeps the old one. An operator writes `initialize` and
-//! `acceptTree`, which are removed once they have had their effect.
+//! [`replacement`] writes `version-2.new` beside that directory, and keeps the old one. An operator writes `initialize`, which is
+//! removed once it has had its effect.
 
 pub mod committed_zxid;
 mod config;
 mod empty_database;
+pub mod former_member;
+mod inspection;
 pub mod load;
+mod log_tail;
 pub mod needed_files;
 pub mod new_database;
+mod obstacles;
 mod outputs;
 mod progress;
 pub mod purge;

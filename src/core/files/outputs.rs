@@ -5,7 +5,7 @@ use std::io;
 use tracing::{info, warn};
 
 use super::load::recover;
-use super::set_aside::keep_discarded;
+use super::set_aside::keep_truncated;
 use super::truncate::{Truncation, carry_out, plan_cleanup_after_snapshot, plan_truncation};
 use super::{ServerFiles, SharedDisk};
 use crate::database::storage::disk::is_full;
@@ -45,6 +45,13 @@ pub struct FileError {
     pub awaits_space: bool,
 }
 
+impl FileError {
+    /// For a write that can be repeated.
+    pub(super) fn awaiting_space(cause: io::Error) -> Self {
+        Self { awaits_space: is_full(&cause), cause }
+    }
+}
+
 impl From<io::Error> for FileError {
     fn from(cause: io::Error) -> Self {
         Self { cause, awaits_space: false }
@@ -60,7 +67,7 @@ pub const fn changes_log(output: &Output) -> bool {
             | Output::Truncate(_)
             | Output::TruncateLog(_)
             | Output::Reload(_)
-            | Output::Repair(RepairStep::SetAside)
+            | Output::Repair(RepairStep::SetAside | RepairStep::KeepTxnsAfter(_))
     )
 }
 
@@ -90,14 +97,14 @@ impl<D: SharedDisk> ServerFiles<D> {
                 done(Some(Input::EpochWritten(file, epoch)), file == EpochFile::Accepted)
             }
             Output::WriteEnsembleRecord(ref record) => {
-                record.save(disk).map_err(|cause| FileError { awaits_space: is_full(&cause), cause })?;
+                record.save(disk).map_err(FileError::awaiting_space)?;
                 Ok(Done::default())
             }
-            Output::Repair(ref step) => {
-                let repaired = self.repair(step, wall);
-                repaired.map_err(|error| io::Error::other(format!("cannot replace the damaged files: {error}")))?;
+            Output::RecordLoss(ref loss) => {
+                loss.record(disk).map_err(FileError::awaiting_space)?;
                 Ok(Done::default())
             }
+            Output::Repair(ref step) => self.repair(step, wall).map(|()| Done::default()),
             Output::DiscardAbove(zxid) => {
                 let plan = plan_cleanup_after_snapshot(disk, zxid, self.config.recovery.body_bytes_max)?;
                 info!(
@@ -128,7 +135,7 @@ impl<D: SharedDisk> ServerFiles<D> {
     }
 
     /// Removes the txns after `zxid`. Returns false, and changes nothing, if the files cannot restore the database at `zxid`.
-    fn truncate(&self, zxid: Zxid, wall: WallTime) -> io::Result<bool> {
+    fn truncate(&self, zxid: Zxid, wall: WallTime) -> Result<bool, FileError> {
         let Some(plan) = plan_truncation(&*self.disk, zxid, self.config.recovery.body_bytes_max)? else {
             return Ok(false);
         };
@@ -136,12 +143,14 @@ impl<D: SharedDisk> ServerFiles<D> {
         self.remove_above(zxid, &plan, wall).map(|()| true)
     }
 
-    fn remove_above(&self, zxid: Zxid, plan: &Truncation, wall: WallTime) -> io::Result<()> {
-        // A full disk must not keep this member from its leader: only then can it purge.
-        if let Err(error) = keep_discarded(&*self.disk, plan, zxid, wall) {
+    fn remove_above(&self, zxid: Zxid, plan: &Truncation, wall: WallTime) -> Result<(), FileError> {
+        // The peer has had kept for good what may be the only copy. For the rest, a full disk must not keep this member from its
+        // leader: only then can it purge.
+        if let Err(error) = keep_truncated(&*self.disk, plan, zxid, wall) {
             warn!(%error, %zxid, "cannot keep a copy of the txns above this zxid, which the leader does not have; removing them");
         }
-        self.while_removing(|| carry_out(&*self.disk, plan))?;
+        // A log that has another hard link is replaced by a copy, which needs space.
+        self.while_removing(|| carry_out(&*self.disk, plan)).map_err(FileError::awaiting_space)?;
         self.note_durable(zxid);
         Ok(())
     }

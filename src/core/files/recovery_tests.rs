@@ -4,6 +4,7 @@ use super::*;
 use crate::config::Compression;
 use crate::database::storage::flushed_zxid::{FLUSHED_FILE, create_flushed, write_flushed};
 use crate::database::storage::last_logged::{LAST_LOGGED_FILE, write_last_logged};
+use crate::database::storage::log_files::Tail;
 use crate::database::storage::log_range::read_txns_between;
 use crate::database::storage::read_until::{each_txn, read_until};
 use crate::database::storage::repair::{RepairCause, RepairHistory};
@@ -141,7 +142,7 @@ fn the_initialize_marker_makes_an_empty_directory_new_and_is_removed() {
     // Until snapshot.0 is written, a crash would lose the information of the marker.
     assert!(disk.get(Dir::LogRoot, "initialize").is_some());
     snapshot(&disk, 0);
-    remove_initialize_marker(&disk).expect("memory");
+    remove_initialize_file(&disk).expect("memory");
     assert!(disk.get(Dir::LogRoot, "initialize").is_none());
     assert!(matches!(run(&disk, careful).1.expect("a database").origin, DatabaseOrigin::Snapshot(..)));
 }
@@ -151,7 +152,7 @@ fn votes(disk: &MemoryDisk) -> bool {
     let recovered = run(disk, RecoveryOptions { autocreate: false, ..member() }).1.expect("starts");
     if recovered.origin == DatabaseOrigin::New {
         snapshot(disk, 0);
-        remove_initialize_marker(disk).expect("memory");
+        remove_initialize_file(disk).expect("memory");
     }
     open_epochs(disk, recovered.last_zxid).expect("epochs that fit");
     recovered.origin != DatabaseOrigin::Lost
@@ -208,7 +209,7 @@ fn the_marker_is_found_in_either_directory() {
         let disk = MemoryDisk::new();
         disk.put(dir, "initialize", "");
         assert_eq!(run(&disk, careful).1.expect("new").origin, DatabaseOrigin::New, "{dir:?}");
-        remove_initialize_marker(&disk).expect("memory");
+        remove_initialize_file(&disk).expect("memory");
         assert!(disk.get(dir, "initialize").is_none(), "{dir:?}");
     }
 }
@@ -254,7 +255,7 @@ fn a_missing_newest_log_file_and_its_missing_end_are_noticed() {
 }
 
 #[test]
-fn a_standalone_server_gives_up_a_complete_but_damaged_last_txn_only_when_told_to() {
+fn a_standalone_server_does_not_give_up_a_complete_but_damaged_last_txn() {
     let disk = MemoryDisk::new();
     snapshot(&disk, 0);
     let name = log(&disk, &[1, 2]);
@@ -268,18 +269,14 @@ fn a_standalone_server_gives_up_a_complete_but_damaged_last_txn_only_when_told_t
     assert!(matches!(error, RecoveryError::Log(LogError { fault: LogFault::Altered, .. })), "{error}");
     assert_eq!(format!("{disk:?}"), before);
     disk.put(Dir::DataRoot, "initialize", "");
-    assert_eq!(default_run(&disk).1.expect("as the operator wants").last_zxid, Zxid(1));
+    assert!(default_run(&disk).1.is_err(), "an empty file accepts no loss");
 }
 
 #[test]
-fn the_initialize_marker_accepts_missing_txns_once() {
+fn the_initialize_marker_accepts_no_missing_txns() {
     let disk = without_its_log();
     disk.put(Dir::DataRoot, "initialize", "");
-    let recovered = default_run(&disk).1.expect("as the operator wants");
-    assert_eq!(recovered.last_zxid, Zxid(3));
-    assert!(matches!(recovered.notes[..], [RecoveryNote::MarkerFound, RecoveryNote::LossAccepted(_)]));
-    assert_eq!(disk.get(Dir::DataRoot, "initialize"), None);
-    assert!(default_run(&disk).1.expect("nothing is missed any more").notes.is_empty());
+    assert!(matches!(default_run(&disk).1, Err(RecoveryError::Missing(_))));
 }
 
 #[test]

@@ -2,10 +2,9 @@
 
 use std::io::{self, ErrorKind};
 
-use tracing::warn;
-
-use super::set_aside::{keep_replaced, set_aside};
-use super::{ServerFiles, SharedDisk, suspect_tree};
+use super::set_aside::{keep_for_good, keep_replaced, set_aside};
+use super::truncate::plan_cleanup_after_snapshot;
+use super::{FileError, ServerFiles, SharedDisk, suspect_tree};
 use crate::database::storage::disk::write_text;
 use crate::database::storage::epochs::EpochFile;
 use crate::database::storage::flushed_zxid::create_flushed;
@@ -14,31 +13,27 @@ use crate::database::storage::{Dir, Disk};
 use crate::time::WallTime;
 
 impl<D: SharedDisk> ServerFiles<D> {
-    pub(super) fn repair(&self, step: &RepairStep, wall: WallTime) -> io::Result<()> {
+    pub(super) fn repair(&self, step: &RepairStep, wall: WallTime) -> Result<(), FileError> {
         let disk = &*self.disk;
-        match step {
-            RepairStep::Begin(history, accepted) => {
-                write_text(
-                    disk,
-                    REPAIR_MARKER,
-                    "This server is getting its database from a leader. Its files are incomplete.\n",
-                )?;
-                history.save(disk)?;
-                write_text(disk, EpochFile::Accepted.name(), &accepted.to_string())
-            }
+        let changed = match step {
+            RepairStep::Begin(history, accepted) => write_text(
+                disk,
+                REPAIR_MARKER,
+                "This server is getting its database from a leader. Its files are incomplete.\n",
+            )
+            .and_then(|()| history.save(disk))
+            .and_then(|()| write_text(disk, EpochFile::Accepted.name(), &accepted.to_string())),
             RepairStep::SetAside => self.while_removing(|| set_aside(disk, wall)),
             RepairStep::Finish => {
-                create_flushed(disk)?;
-                suspect_tree::record(disk, false)?;
-                remove_marker(disk)
+                create_flushed(disk).and_then(|()| suspect_tree::record(disk, None)).and_then(|()| remove_marker(disk))
             }
-            RepairStep::KeepReplaced => {
-                if let Err(error) = keep_replaced(disk, wall) {
-                    warn!(%error, "cannot keep the old snapshots and logs; copy version-2 before a purge removes them");
-                }
-                Ok(())
+            RepairStep::KeepReplaced => return keep_replaced(disk, wall).map_err(FileError::awaiting_space),
+            RepairStep::KeepTxnsAfter(zxid) => {
+                let plan = plan_cleanup_after_snapshot(disk, *zxid, self.config.recovery.body_bytes_max)?;
+                return keep_for_good(disk, &plan, Some(*zxid), wall).map_err(FileError::awaiting_space);
             }
-        }
+        };
+        Ok(changed.map_err(|error| io::Error::other(format!("cannot replace the damaged files: {error}")))?)
     }
 }
 

@@ -118,7 +118,7 @@ fn rename(disk: &impl ServerDisk, root: Dir, from: &str, to: &str) -> io::Result
 }
 
 /// Removes a file, or a directory with all that is in it. It follows no link.
-fn remove_all<D: ServerDisk>(disk: &D, dir: Dir, name: &str) -> io::Result<()> {
+pub(super) fn remove_all<D: ServerDisk>(disk: &D, dir: Dir, name: &str) -> io::Result<()> {
     match disk.remove(dir, name) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {}
         _ => return Ok(()),

@@ -1,7 +1,10 @@
-//! The directories in `version-2` that keep what a server gives up: `damaged.TIME` has the files that a repair or a suspect tree
-//! has replaced, and `discarded.TIME` has the txns that a leader lacks.
+//! Where a server keeps what it gives up, in `version-2`. No server reads these files: they are for the operator.
 //!
-//! No server reads them. They are kept for the operator, as far as the volume can spare the space.
+//! | name | content | removed by zkd |
+//! | --- | --- | --- |
+//! | `damaged.TIME/` | files that a repair has replaced by a leader's database, which has their txns | the oldest, at a bound |
+//! | `truncated.TIME/` | txns that are known to be uncommitted | the oldest, at a bound |
+//! | `discarded.*` | whatever may be the only copy | never: at the bound, the server waits |
 
 use std::cmp::Reverse;
 use std::io::{self, ErrorKind, Read};
@@ -9,6 +12,7 @@ use std::io::{self, ErrorKind, Read};
 use tracing::{info, warn};
 
 use super::ServerDisk;
+use super::replacement::remove_all;
 use super::truncate::Truncation;
 use crate::database::storage::last_logged::remove_last_logged;
 use crate::database::storage::log_files::{LogFile, LogWalk, list_logs};
@@ -27,9 +31,12 @@ struct Kind {
     count_max: usize,
 }
 
+/// Begins the names of what zkd never removes.
+pub(super) const DISCARDED_PREFIX: &str = "discarded.";
+const DISCARDED: Kind = Kind { prefix: DISCARDED_PREFIX, count_max: usize::MAX };
 const DAMAGED: Kind = Kind { prefix: "damaged.", count_max: 3 };
 /// Most of these are small, and an ordinary change of the leader can make one.
-const DISCARDED: Kind = Kind { prefix: "discarded.", count_max: 20 };
+const TRUNCATED: Kind = Kind { prefix: "truncated.", count_max: 20 };
 /// The files of one kind take at most the size of their volume divided by this.
 const VOLUME_SHARE: u64 = 10;
 /// The kept files take at most the space that would be free without them, divided by this.
@@ -82,6 +89,25 @@ pub(super) fn set_aside(disk: &impl ServerDisk, wall: WallTime) -> io::Result<()
     Ok(())
 }
 
+/// Moves all snapshots and logs, and these small files, to `discarded.TIME`. An operator has given them up, so no bound applies.
+pub(super) fn discard_all(disk: &impl ServerDisk, small_files: &[&str], wall: WallTime) -> io::Result<()> {
+    let directory = &DISCARDED.new_name(disk, wall)?;
+    let mut files = data_files(disk)?;
+    // The newest go first, so that what a crash leaves is an earlier state.
+    files.sort_by_key(|file| (file.dir != Dir::Logs, Reverse(file.zxid)));
+    let small_files = small_files.iter().map(|name| (Dir::Snapshots, *name));
+    for (dir, name) in files.iter().map(|file| (file.dir, file.name.as_str())).chain(small_files) {
+        if disk.size(dir, name).is_ok() {
+            let target = disk.subdirectory(dir, directory)?;
+            disk.move_into(dir, name, &target)?;
+            target.sync_dir(dir)?;
+            disk.sync_dir(dir)?;
+        }
+    }
+    info!(directory, "moved the old snapshots and logs to a subdirectory of version-2");
+    Ok(())
+}
+
 /// Keeps the files from before the newest snapshot out of the purge's reach. That snapshot is a leader's suspect tree, so they may
 /// be the only right copy.
 pub(super) fn keep_replaced(disk: &impl ServerDisk, wall: WallTime) -> io::Result<()> {
@@ -92,55 +118,130 @@ pub(super) fn keep_replaced(disk: &impl ServerDisk, wall: WallTime) -> io::Resul
     if was_empty {
         return Ok(());
     }
-    let directory = &DAMAGED.new_name(disk, wall)?;
-    for DataFile { dir, name, .. } in replaced {
-        disk.link_into(dir, &name, &disk.subdirectory(dir, directory)?)?;
-    }
-    info!(directory, "kept the old snapshots and logs in a subdirectory of version-2");
-    limit_sizes(disk, DAMAGED);
-    Ok(())
+    let names = |dir| replaced.iter().filter(|file| file.dir == dir).map(|file| file.name.clone()).collect();
+    let plan = Truncation { snapshots: names(Dir::Snapshots), logs: names(Dir::Logs), ..Truncation::default() };
+    keep_for_good(disk, &plan, Some(newest), wall)
 }
 
-/// Keeps what `plan` is about to remove above `zxid`. Those txns may have been acknowledged a moment before a crash, and the leader
-/// lacks them only because other members have lost their disks. This server cannot tell.
-pub(super) fn keep_discarded(disk: &impl ServerDisk, plan: &Truncation, zxid: Zxid, wall: WallTime) -> io::Result<()> {
+/// Keeps in `discarded.TIME` what `plan` is about to remove. Of a log that is cut, only the txns after `zxid` are kept. `None`: an
+/// operator gives up a damaged log, so all of that is kept, and no bound applies.
+///
+/// # Errors
+/// As for a full disk, if the earlier ones have reached their bound.
+pub(super) fn keep_for_good(
+    disk: &impl ServerDisk,
+    plan: &Truncation,
+    zxid: Option<Zxid>,
+    wall: WallTime,
+) -> io::Result<()> {
     if *plan == Truncation::default() {
         return Ok(());
     }
-    let directory = &DISCARDED.new_name(disk, wall)?;
+    for dir in [Dir::Logs, Dir::Snapshots] {
+        if zxid.is_some() && !has_room(disk, dir)? {
+            let files = disk.describe(dir, &format!("{DISCARDED_PREFIX}*"));
+            let reason = format!(
+                "{files} take a tenth of the volume, and may be the only copy of some writes; move them to a safe place"
+            );
+            return Err(io::Error::new(ErrorKind::QuotaExceeded, reason));
+        }
+    }
+    let directory = keep(disk, DISCARDED, plan, zxid, wall)?;
+    warn!(directory, "kept txns that may be the only copy in a subdirectory of version-2; zkd never removes it");
+    Ok(())
+}
+
+/// Keeps in `truncated.TIME` what `plan` is about to remove above `zxid`, for the case that the leader's quorum was wrong about it.
+pub(super) fn keep_truncated(disk: &impl ServerDisk, plan: &Truncation, zxid: Zxid, wall: WallTime) -> io::Result<()> {
+    if *plan == Truncation::default() {
+        return Ok(());
+    }
+    let directory = keep(disk, TRUNCATED, plan, Some(zxid), wall)?;
+    info!(directory, "kept the txns that the leader does not have in a subdirectory of version-2");
+    limit_sizes(disk, TRUNCATED);
+    Ok(())
+}
+
+/// Returns the name of the new directory. After an error there is none, because the attempt may be repeated often.
+fn keep(
+    disk: &impl ServerDisk,
+    kind: Kind,
+    plan: &Truncation,
+    zxid: Option<Zxid>,
+    wall: WallTime,
+) -> io::Result<String> {
+    let directory = kind.new_name(disk, wall)?;
+    let kept = fill(disk, &directory, plan, zxid);
+    if kept.is_err() {
+        for dir in [Dir::Logs, Dir::Snapshots] {
+            let _has_only_copies = remove_all(disk, dir, &directory);
+        }
+    }
+    kept.map(|()| directory)
+}
+
+fn fill(disk: &impl ServerDisk, directory: &str, plan: &Truncation, zxid: Option<Zxid>) -> io::Result<()> {
     let logs = disk.subdirectory(Dir::Logs, directory)?;
-    if let Some(file) = plan.cut.as_ref().and_then(|(name, _)| LogFile::parse(name)) {
-        copy_txns_after(disk, file, zxid, &logs)?;
+    if let Some((name, _)) = &plan.cut {
+        let copied = LogFile::parse(name).zip(zxid).map(|(file, zxid)| copy_txns_after(disk, file, zxid, &logs));
+        // Behind damage there may be more txns.
+        if !copied.transpose()?.unwrap_or(false) {
+            logs.names(Dir::Logs)?.iter().try_for_each(|copy| logs.remove(Dir::Logs, copy))?;
+            disk.link_into(Dir::Logs, name, &logs)?;
+        }
     }
     for name in &plan.logs {
         disk.link_into(Dir::Logs, name, &logs)?;
     }
     logs.sync_dir(Dir::Logs)?;
+    drop(logs);
     for name in plan.snapshots.iter().chain(&plan.covers) {
         let snapshots = disk.subdirectory(Dir::Snapshots, directory)?;
         disk.link_into(Dir::Snapshots, name, &snapshots)?;
         snapshots.sync_dir(Dir::Snapshots)?;
     }
-    info!(directory, "kept the txns that the leader does not have in a subdirectory of version-2");
-    limit_sizes(disk, DISCARDED);
     Ok(())
 }
 
-/// Copies the end of a log, up to any damage. A link would make the truncation copy all the rest of it.
-fn copy_txns_after(disk: &dyn Disk, file: LogFile, zxid: Zxid, to: &dyn Disk) -> io::Result<()> {
+/// Copies the end of a log, and returns whether all of it could be read. A link would make the truncation copy all the rest of it.
+fn copy_txns_after(disk: &dyn Disk, file: LogFile, zxid: Zxid, to: &dyn Disk) -> io::Result<bool> {
     let files = [file];
     let mut walk = LogWalk::new(disk, &files, zxid, RECORD_BYTES_MAX);
-    let Ok(Some(first)) = walk.advance() else { return Ok(()) };
+    let Ok(Some(first)) = walk.advance() else { return Ok(false) };
     let mut bytes = Vec::new();
+    let mut is_whole = false;
     put_header(&mut bytes);
-    let copied = to.replace(Dir::Logs, &LogFile::new(first).name, &mut |out| {
+    to.replace(Dir::Logs, &LogFile::new(first).name, &mut |out| {
         loop {
             put_record(&mut bytes, walk.body());
             out.write_all(&std::mem::take(&mut bytes))?;
-            let Ok(Some(_)) = walk.advance() else { return Ok(()) };
+            match walk.advance() {
+                Ok(Some(_)) => {}
+                end => {
+                    is_whole = end.is_ok() && walk.altered_tail().is_none();
+                    return Ok(());
+                }
+            }
         }
-    });
-    copied.map(drop)
+    })?;
+    Ok(is_whole)
+}
+
+/// Whether `discarded.*` in `dir` are below their bound. What is added then may pass it, so that one database always fits.
+pub(super) fn has_room(disk: &impl ServerDisk, dir: Dir) -> io::Result<bool> {
+    let mut bytes = 0;
+    for name in disk.names(dir)?.iter().filter(|name| name.starts_with(DISCARDED_PREFIX)) {
+        // The operator may be moving them away.
+        let size =
+            if DISCARDED.time_of(name).is_some() { size_of_directory(disk, dir, name) } else { disk.size(dir, name) };
+        bytes += size.unwrap_or(0);
+    }
+    Ok(bytes == 0 || bytes < disk.space(dir)?.total_bytes / VOLUME_SHARE)
+}
+
+fn size_of_directory(disk: &impl ServerDisk, dir: Dir, name: &str) -> io::Result<u64> {
+    let directory = disk.subdirectory(dir, name)?;
+    data_files(&directory)?.iter().map(|file| remove_padding(&directory, &file.name)).sum()
 }
 
 fn limit_sizes(disk: &impl ServerDisk, kind: Kind) {
@@ -148,7 +249,7 @@ fn limit_sizes(disk: &impl ServerDisk, kind: Kind) {
         if let Err(error) = limit_size(disk, dir, kind) {
             warn!(
                 %error, directory = %disk.describe(dir, ""),
-                "cannot limit the size of the subdirectories damaged.* and discarded.*; remove them if space gets short"
+                "cannot limit the size of the subdirectories damaged.* and truncated.*; remove them if space gets short"
             );
         }
     }

@@ -7,21 +7,20 @@ use parking_lot::RwLock;
 use tracing::{error, info, warn};
 
 use super::committed_zxid::read_committed;
-use super::load::{recover_or_repair, remove_initialize_marker};
+use super::inspection::{Inspection, Inspector};
 use super::needed_files::NeededFiles;
 use super::progress::Progress;
 use super::replacement::settle_earlier_replacement;
-use super::{FilesConfig, ServerDisk, ServerFiles, SharedDisk, suspect_tree};
-use crate::database::storage::disk::is_unfinished_file;
-use crate::database::storage::epochs::{EpochError, Epochs, is_epoch_of_restore, open_epochs, standalone_epochs};
+use super::{FilesConfig, ServerDisk, ServerFiles, SharedDisk};
+use crate::database::storage::consent::{Consent, INITIALIZE_FILE, remove_initialize_file};
+use crate::database::storage::disk::is_own_unfinished_file;
+use crate::database::storage::epochs::{EpochError, open_epochs, standalone_epochs};
 use crate::database::storage::flushed_zxid::create_flushed;
 use crate::database::storage::misnamed_files::{describe, misnamed_files};
 use crate::database::storage::recovery::{DatabaseOrigin, RecoveryError};
 use crate::database::storage::repair::{RepairCause, RepairHistory};
 use crate::database::storage::{Dir, Disk};
 use crate::replication::peer::{RecoveredState, RepairState};
-use crate::replication::zab::EnsembleRecord;
-use crate::shell_word::quoted;
 use crate::time::WallTime;
 use crate::wire::ids::{Epoch, Zxid};
 
@@ -50,14 +49,28 @@ pub enum StartError {
     #[error("{0}")]
     Unfinished(io::Error),
     /// The database cannot be loaded.
-    #[error(transparent)]
-    Recovery(#[from] RecoveryError),
+    #[error("{error}{}", step.as_ref().map(|step| format!(". {step}")).unwrap_or_default())]
+    Recovery {
+        /// The cause.
+        error: RecoveryError,
+        /// How an operator accepts the loss, if the server could go on then.
+        step: Option<String>,
+    },
+    /// Going on could lose acknowledged writes. The text says which, what else to do, and how to accept that.
+    #[error("{0}")]
+    Refused(String),
     /// The epoch files cannot be used.
     #[error(transparent)]
     Epochs(#[from] EpochError),
     /// The first snapshot cannot be written, or a small file cannot be used.
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+impl From<RecoveryError> for StartError {
+    fn from(error: RecoveryError) -> Self {
+        Self::Recovery { error, step: None }
+    }
 }
 
 impl<D: SharedDisk> ServerFiles<D> {
@@ -79,23 +92,43 @@ impl<D: SharedDisk> ServerFiles<D> {
         let repairs = RepairHistory::load(disk)?;
         let mut loader = config.loader();
         loader.after_snapshot = Some(Box::new(after_snapshot));
-        let may_repair = may_repair(&config, &repairs, wall);
-        let (recovered, damage) = recover_or_repair(disk, &config.recovery, may_repair, &mut loader)?;
+        let consent = Consent::read(disk, disk.describe(Dir::DataRoot, INITIALIZE_FILE), config.member);
+        let consent = consent.map_err(RecoveryError::Io)?;
+        let mut inspector = Inspector::new(disk, &config, consent, may_repair(&config, &repairs, wall), wall);
+        let Inspection { recovered, damage, remains, loss, mut record } = inspector.load(&mut loader)?;
         for note in &recovered.notes {
             if note.is_warning() { warn!("{note}") } else { info!("{note}") }
         }
-        // This comes before any snapshot, which would hide the mismatch.
-        let is_tree_suspect = check_tree(disk, loader.fails_digests())?;
+        if let Some(loss) = &loss {
+            warn!(
+                "this server does not vote with these files. Start the other members. {}",
+                inspector.consent.step_for(loss)
+            );
+        }
+        let differs_since = loader.differs_since();
         let (database, history) = loader.finish(Arc::clone(&config.auth));
-        let database = Arc::new(RwLock::new(database));
         let last = recovered.last_zxid;
+        inspector.refuse_member_data(&database, last, record.as_ref())?;
+        // This comes before any snapshot, which would hide the mismatch.
+        let suspicion = inspector.check_tree(differs_since, record.as_mut())?;
+        if let Some(suspicion) = suspicion {
+            error!(
+                "this tree failed its digest check at startup: it can be wrong, or the tree of the leader that wrote the digests. \
+                 Discard nothing before you have followed \"Digest mismatch\" in the troubleshooting guide. {}",
+                inspector.consent.step_for(&suspicion.loss())
+            );
+        }
+        let Inspector { consent, has_accepted_loss, .. } = inspector;
+        let database = Arc::new(RwLock::new(database));
         let needed = NeededFiles::new(last);
         let files = Self { disk: shared_disk, config, database, needed, progress: Progress::default() };
         let disk = &*files.disk;
 
         if matches!(recovered.origin, DatabaseOrigin::New | DatabaseOrigin::TrustedLogs) {
             files.write_unchanging(last).map_err(|error| error.cause)?;
-            remove_initialize_marker(disk)?;
+            if consent.declares_new_database() {
+                remove_initialize_file(disk)?;
+            }
         }
         let epochs = if let Some(damage) = &damage {
             damage.epochs
@@ -109,10 +142,6 @@ impl<D: SharedDisk> ServerFiles<D> {
         let committed = load_committed(disk, epochs.accepted)?;
         // A zxid that damage has raised must not keep the file from being written.
         files.note_committed(committed.min(last));
-        let record = load_record(disk)?;
-        if !files.config.is_member() {
-            warn_of_member_data(epochs, last, record.as_ref());
-        }
 
         let skipped = recovered.notes.iter().filter(|note| note.is_damage()).count();
         let damaged_files = skipped + usize::from(damage.is_some()) + usize::from(record.is_none());
@@ -124,9 +153,11 @@ impl<D: SharedDisk> ServerFiles<D> {
             epochs,
             committed,
             record,
+            consent,
+            has_accepted_loss,
         };
         let is_enabled = files.config.settings.self_repair;
-        let repair = RepairState { is_enabled, history: repairs, damage, committed, is_tree_suspect };
+        let repair = RepairState { is_enabled, history: repairs, damage, remains, loss, committed, suspicion };
         Ok(Started { files, state, repair, damaged_files })
     }
 }
@@ -140,7 +171,7 @@ pub fn remove_unfinished_files(disk: &impl ServerDisk) -> io::Result<()> {
         let unusable =
             |name: &str, error| io::Error::other(format!("cannot use {}: {error}", disk.describe(dir, name)));
         let names = disk.names(dir).map_err(|error| unusable("", error))?;
-        for name in names.iter().filter(|name| is_unfinished_file(name)) {
+        for name in names.iter().filter(|name| is_own_unfinished_file(name)) {
             info!("removing {}, which was never finished", disk.describe(dir, name));
             disk.remove(dir, name).map_err(|error| unusable(name, error))?;
         }
@@ -164,20 +195,6 @@ fn may_repair(config: &FilesConfig, repairs: &RepairHistory, wall: WallTime) -> 
     config.is_dispensable
 }
 
-/// Returns whether the tree is suspect.
-fn check_tree(disk: &impl ServerDisk, fails_digests: bool) -> io::Result<bool> {
-    let is_suspect = suspect_tree::check_at_start(disk, fails_digests)?;
-    if is_suspect {
-        error!(
-            "this tree failed its digest check at startup: it can be wrong, or the tree of the leader that wrote the digests. \
-             Discard nothing before you have followed \"Digest mismatch\" in the troubleshooting guide. If this tree turns out to \
-             be right, accept it with: touch {}",
-            quoted(&disk.describe(Dir::Snapshots, suspect_tree::ACCEPT_FILE))
-        );
-    }
-    Ok(is_suspect)
-}
-
 /// A damaged zxid is ignored, because it is only a lower bound. One from a later epoch than `accepted` counts as damaged.
 fn load_committed(disk: &dyn Disk, accepted: Epoch) -> io::Result<Zxid> {
     let possible_epochs = 0..=accepted.max(0);
@@ -186,34 +203,6 @@ fn load_committed(disk: &dyn Disk, accepted: Epoch) -> io::Result<Zxid> {
         warn!("committedZxid in the version-2 directory of dataDir is damaged, and is ignored");
     }
     Ok(committed.unwrap_or_default())
-}
-
-/// A damaged record is returned as `None`: it may have named voters without which this server must not form a quorum.
-fn load_record(disk: &dyn Disk) -> io::Result<Option<EnsembleRecord>> {
-    let record = EnsembleRecord::load(disk)?;
-    if let Err(why) = &record {
-        warn!(
-            why,
-            "ensembleRecord in the version-2 directory of dataDir is damaged: in an ensemble this server does not vote \
-             until a leader has sent it the database"
-        );
-    }
-    Ok(record.ok())
-}
-
-/// Warns if a standalone server starts on data that a member of an ensemble has used last. That may be intended, with a copy.
-fn warn_of_member_data(epochs: Epochs, last: Zxid, record: Option<&EnsembleRecord>) {
-    let has_diverged = record.is_some_and(|record| {
-        let is_latest_epoch = record.epochs.starts().last().is_some_and(|start| start.epoch == last.epoch());
-        is_latest_epoch && record.epochs.is_standalone(last.epoch())
-    });
-    if epochs.current > 0 && !is_epoch_of_restore(epochs.current) && !has_diverged {
-        warn!(
-            epoch = epochs.current,
-            "this standalone server has the data of a member of an ensemble. If both it and that ensemble accept \
-             writes, their histories diverge. If it should be a member, stop it and add the server.N entries"
-        );
-    }
 }
 
 /// Warns of snapshots and logs that the server ignores: somebody has put them there, and expects that they are used.

@@ -4,72 +4,45 @@
 
 use std::io::{self, ErrorKind};
 
-use crate::database::storage::disk::{Dir, Disk, write_text};
+use crate::database::storage::disk::{Dir, Disk, read_if_exists, write_text};
+use crate::database::storage::repair::Suspicion;
 
-/// The file that exists while the tree is suspect.
+/// The file that exists while the tree is suspect. To remove it accepts nothing: cleanup jobs do that too.
 pub const MISMATCH_FILE: &str = "digestMismatch";
-/// The operator creates this file to go on with the tree. To remove the other one is no answer: cleanup jobs do that too.
-pub const ACCEPT_FILE: &str = "acceptTree";
 
-const MISMATCH_TEXT: &str = "A start has loaded a tree that does not match the digests in the snapshot or the log.\n\
-                             To go on with that tree, create the file acceptTree in this directory.\n";
+const MISMATCH_TEXT: &str = "A start has loaded a tree that does not match the digests in the snapshot or the log.\n";
+/// Begins the line with [`Suspicion::since`].
+const SINCE: &str = "since=";
+/// The line for [`Suspicion::is_certain`].
+const CERTAIN: &str = "writtenBy=zkd";
 
-/// Whether the tree that a start has loaded is suspect. `fails_digests` is what this start has found.
-pub(super) fn check_at_start(disk: &dyn Disk, fails_digests: bool) -> io::Result<bool> {
-    let is_suspect = is_suspect(disk, fails_digests)?;
-    take_answer(disk)?;
-    // The disk may be full. A running server tries again.
-    let _best_effort = record(disk, is_suspect);
-    Ok(is_suspect)
-}
-
-/// Whether a start would find the tree suspect, without changing a file.
+/// Whether a start would find the tree suspect, without changing a file. `fails_digests` is what loading it has shown.
 ///
 /// # Errors
 /// Disk errors.
 pub fn is_suspect(disk: &dyn Disk, fails_digests: bool) -> io::Result<bool> {
-    // An answer that came before the question does not count.
-    if exists(disk, MISMATCH_FILE)? { Ok(!is_accepted(disk)?) } else { Ok(fails_digests) }
+    Ok(fails_digests || read(disk)?.is_some())
 }
 
-/// Whether the operator has accepted the tree.
+/// The file of 0.6.0 has neither line.
+pub(super) fn read(disk: &dyn Disk) -> io::Result<Option<Suspicion>> {
+    let Some(bytes) = read_if_exists(disk, Dir::Snapshots, MISMATCH_FILE)? else { return Ok(None) };
+    let text = String::from_utf8_lossy(&bytes);
+    let since = text.lines().find_map(|line| line.strip_prefix(SINCE)?.parse().ok()).unwrap_or_default();
+    Ok(Some(Suspicion { since, is_certain: text.lines().any(|line| line == CERTAIN) }))
+}
+
+/// Makes the file say whether the tree is suspect. A running server calls this every second.
 ///
 /// # Errors
 /// Disk errors.
-pub fn is_accepted(disk: &dyn Disk) -> io::Result<bool> {
-    exists(disk, ACCEPT_FILE)
-}
-
-/// A running server calls this every second. Returns whether the operator has accepted the tree. Until then, the file of a suspect
-/// tree is written again if it is removed.
-///
-/// # Errors
-/// Disk errors.
-pub fn follow(disk: &dyn Disk, is_suspect: bool) -> io::Result<bool> {
-    if take_answer(disk)? {
-        return Ok(is_suspect);
-    }
-    record(disk, is_suspect).map(|()| false)
-}
-
-/// Whether the operator has accepted the tree. If so, both files are removed.
-fn take_answer(disk: &dyn Disk) -> io::Result<bool> {
-    if !is_accepted(disk)? {
-        return Ok(false);
-    }
-    record(disk, false)?;
-    disk.remove(Dir::Snapshots, ACCEPT_FILE)?;
-    disk.sync_dir(Dir::Snapshots)?;
-    Ok(true)
-}
-
-/// Makes the files say whether the tree is suspect.
-pub(super) fn record(disk: &dyn Disk, is_suspect: bool) -> io::Result<()> {
-    if exists(disk, MISMATCH_FILE)? == is_suspect {
+pub fn record(disk: &dyn Disk, suspicion: Option<Suspicion>) -> io::Result<()> {
+    if read(disk)? == suspicion {
         return Ok(());
     }
-    if is_suspect {
-        return write_text(disk, MISMATCH_FILE, MISMATCH_TEXT);
+    if let Some(Suspicion { since, is_certain }) = suspicion {
+        let writer = if is_certain { CERTAIN } else { "writtenBy=unknown" };
+        return write_text(disk, MISMATCH_FILE, &format!("{MISMATCH_TEXT}{SINCE}{since}\n{writer}\n"));
     }
     match disk.remove(Dir::Snapshots, MISMATCH_FILE) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -77,28 +50,32 @@ pub(super) fn record(disk: &dyn Disk, is_suspect: bool) -> io::Result<()> {
     }
 }
 
-fn exists(disk: &dyn Disk, name: &str) -> io::Result<bool> {
-    match disk.size(Dir::Snapshots, name) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-        size => size.map(|_| true),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::database::storage::MemoryDisk;
+    use crate::wire::ids::Zxid;
 
     #[test]
-    fn a_tree_is_suspect_from_the_start_that_finds_it_until_the_answer() {
+    fn the_file_keeps_the_suspicion() {
         let disk = MemoryDisk::new();
-        let start = |fails_digests| check_at_start(&disk, fails_digests).expect("a disk that works");
-        assert!(!start(false));
-        disk.put(Dir::Snapshots, ACCEPT_FILE, "");
-        assert!(start(true), "the answer was too early");
-        assert!(start(false), "a snapshot has hidden the mismatch");
-        disk.put(Dir::Snapshots, ACCEPT_FILE, "");
-        assert!(!start(true));
-        assert_eq!(disk.names(Dir::Snapshots).expect("lists"), [""; 0]);
+        for is_certain in [true, false] {
+            let suspicion = Some(Suspicion { since: Zxid::new(3, 7), is_certain });
+            record(&disk, suspicion).unwrap();
+            assert_eq!(read(&disk).unwrap(), suspicion);
+        }
+        record(&disk, None).unwrap();
+        assert!(!is_suspect(&disk, false).unwrap() && is_suspect(&disk, true).unwrap());
+    }
+
+    #[test]
+    fn the_file_of_the_last_release_withholds_no_tree() {
+        let disk = MemoryDisk::new();
+        disk.put(
+            Dir::Snapshots,
+            MISMATCH_FILE,
+            format!("{MISMATCH_TEXT}To go on with that tree, create the file acceptTree.\n"),
+        );
+        assert_eq!(read(&disk).unwrap(), Some(Suspicion { since: Zxid::ZERO, is_certain: false }));
     }
 }

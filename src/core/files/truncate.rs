@@ -106,6 +106,20 @@ pub fn plan_cleanup_after_snapshot(disk: &dyn Disk, target: Zxid, body_bytes_max
     Ok(plan)
 }
 
+/// Plans to remove the log from a damaged place on, and the snapshots that could not be loaded and come after that.
+pub(super) fn plan_cut(disk: &dyn Disk, file: &str, offset: u64) -> io::Result<Truncation> {
+    let newest_first = list_logs(disk)?.into_iter().rev().map(|log| log.name);
+    let mut plan = Truncation { logs: newest_first.take_while(|name| name != file).collect(), ..Truncation::default() };
+    plan.end_at(file.to_owned(), offset);
+    for snapshot in list_snapshots(disk)? {
+        if read_trailer(disk, &snapshot)?.is_some() {
+            break;
+        }
+        plan.snapshots.push(snapshot.name);
+    }
+    Ok(plan)
+}
+
 /// Carries out a plan. The caller stops the log thread first; afterwards it recovers the database and starts a new log thread.
 ///
 /// # Errors

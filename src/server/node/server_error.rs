@@ -38,6 +38,9 @@ pub enum ServerError {
     /// Keys or certificates cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
+    /// Serving could lose acknowledged writes, and no operator has accepted that.
+    #[error("{0}")]
+    Refused(String),
     /// The epoch files cannot be read, or contradict the database.
     #[error(transparent)]
     Epochs(#[from] EpochError),
@@ -73,6 +76,7 @@ impl ServerError {
             Self::Election(_) => 14,
             Self::Displaced(_) => 16,
             Self::Recovery { .. }
+            | Self::Refused(_)
             | Self::Epochs(_)
             | Self::Listen { .. }
             | Self::Metrics(_)

@@ -9,13 +9,13 @@ use zkd_core::database::auth::{AuthConfig, SavedSettings, SessionPasswords, Sett
 use zkd_core::database::pipeline::Database;
 use zkd_core::database::storage::Dir;
 use zkd_core::database::storage::disk::read_if_exists;
-use zkd_core::database::storage::epochs::{EpochFile, is_epoch_of_restore, open_epochs, read_epoch};
+use zkd_core::database::storage::epochs::{EpochFile, open_epochs, read_epoch};
 use zkd_core::database::storage::log_files::list_logs;
 use zkd_core::database::storage::recovery::DatabaseOrigin;
 use zkd_core::database::storage::snapshot_files::list_snapshots;
 use zkd_core::database::tree::TreeOptions;
+use zkd_core::files::former_member::epoch_as_member;
 use zkd_core::files::load::recover;
-use zkd_core::files::new_database::members_in;
 use zkd_core::files::suspect_tree;
 use zkd_core::metrics::Warning;
 use zkd_core::replication::peer::DatabaseLoader;
@@ -152,9 +152,13 @@ fn check_data(
     }
     if settings.ensemble.is_some() {
         open_epochs(&disk, recovered.last_zxid)?;
-    } else if let Some(epoch) = data.current_epoch
-        && is_members_data(&disk, epoch, &database)?
-    {
+    } else if let Some(epoch) = epoch_as_member(
+        &disk,
+        settings.my_id,
+        &database,
+        recovered.last_zxid,
+        EnsembleRecord::load(&disk)?.ok().as_ref(),
+    ) {
         report.problems.push(format!(
             "this configuration is for a standalone server, but {} has the data of a member of an ensemble (currentEpoch is \
              {epoch}). If this server is still a member, its server.N entries are missing: add them. If it is meant to run alone, \
@@ -173,20 +177,6 @@ fn check_data(
         last_zxid: Some(recovered.last_zxid),
         has_failed: false,
     })
-}
-
-/// Whether other voters may have gone on with the history in these files, so that a standalone zkd server refuses to start on them.
-fn is_members_data(disk: &ReadOnlyDisk, current: Epoch, database: &Database) -> anyhow::Result<bool> {
-    if current <= 0 || is_epoch_of_restore(current) {
-        return Ok(false);
-    }
-    let record = EnsembleRecord::load(disk)?.unwrap_or_default();
-    // A fork has the epoch of the last txn, which can be earlier than `currentEpoch`.
-    if record.epochs.last_epoch().is_some_and(|epoch| record.epochs.is_standalone(epoch)) {
-        return Ok(false);
-    }
-    let members = record.configurations.last().cloned().or_else(|| members_in(database));
-    Ok(members.is_none_or(|members| members.voters().count() != 1))
 }
 
 /// A digest does not tell whose tree is wrong, so this advises no remedy before a comparison.

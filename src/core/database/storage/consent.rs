@@ -9,7 +9,7 @@ use tracing::warn;
 
 use super::disk::{Dir, Disk, read_if_exists, write_text};
 use crate::shell_word::quoted;
-use crate::wire::ids::Sid;
+use crate::wire::ids::{Sid, Zxid};
 
 /// The file that the operator writes.
 pub const INITIALIZE_FILE: &str = "initialize";
@@ -23,6 +23,14 @@ const NAME_PREFIX: &str = "loss-";
 /// What a server would go on without, in words. They must be the same after a restart, and differ for any other loss.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Loss(pub String);
+
+impl Loss {
+    /// All data of a member whose history ends with `last`, and has diverged from the other members'.
+    #[must_use]
+    pub fn of_history(last: Zxid) -> Self {
+        Self(format!("this server's own history, up to {last}"))
+    }
+}
 
 /// What the operator had written into `initialize` when the server started.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -32,6 +32,7 @@ pub(crate) fn is_damage(disk: &dyn Disk, error: &RecoveryError) -> bool {
         RecoveryError::Missing(_)
         | RecoveryError::Apply { .. }
         | RecoveryError::RepairUnfinished
+        | RecoveryError::NoRoom { .. }
         | RecoveryError::NoDatabase => false,
     }
 }

@@ -138,13 +138,20 @@ pub fn is_full(error: &io::Error) -> bool {
         || matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
-/// Whether a file is an unfinished snapshot or log, of zkd or of Apache. Such files are removed at start.
+/// Whether a file is an unfinished snapshot or log, of zkd or of Apache.
 #[must_use]
 pub fn is_unfinished_file(name: &str) -> bool {
     match name.strip_prefix("tmp.") {
         Some(rest) => is_data(rest),
         None => is_data(name) && name.ends_with(".tmp"),
     }
+}
+
+/// Whether zkd has begun this snapshot or log. Only such files are removed at start: a name that ends in `.tmp` may be an
+/// operator's.
+#[must_use]
+pub fn is_own_unfinished_file(name: &str) -> bool {
+    name.strip_prefix("tmp.").is_some_and(is_data)
 }
 
 fn is_data(name: &str) -> bool {

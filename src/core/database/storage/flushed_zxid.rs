@@ -64,11 +64,16 @@ pub(crate) fn read_flushed(disk: &dyn Disk) -> io::Result<Flushed> {
 /// Whether the server was interrupted, and neither this file nor `lastLoggedZxid` records a flush of a txn after `last`. Without
 /// the file nothing shows how far the log was flushed, as in the directories of an Apache server, so all of it counts as flushed.
 pub(super) fn may_be_unflushed_after(disk: &dyn Disk, last: Zxid) -> io::Result<bool> {
-    let Some(bytes) = read_if_exists(disk, Dir::Logs, FLUSHED_FILE)? else { return Ok(false) };
+    let was_interrupted = read_if_exists(disk, Dir::Logs, FLUSHED_FILE)?.is_some();
+    Ok(was_interrupted && last_recorded(disk)?.is_none_or(|zxid| zxid <= last))
+}
+
+/// The last txn that this file or `lastLoggedZxid` names, also in a copy.
+pub(crate) fn last_recorded(disk: &dyn Disk) -> io::Result<Option<Zxid>> {
+    let bytes = read_if_exists(disk, Dir::Logs, FLUSHED_FILE)?.unwrap_or_default();
     let flushed = parse(&String::from_utf8_lossy(&bytes)).map(|record| record.zxid);
     let logged = read_last_logged(disk)?.last.map(|logged| logged.zxid);
-    let last_recorded = flushed.max(logged);
-    Ok(last_recorded.is_none_or(|zxid| zxid <= last))
+    Ok(flushed.max(logged))
 }
 
 /// Creates the file if it is missing, so that it survives a power cut. A server calls this before it appends to the log, and only if

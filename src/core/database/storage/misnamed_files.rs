@@ -3,7 +3,7 @@
 
 use std::io::{self, Read};
 
-use super::disk::{Dir, Disk, is_unfinished_file};
+use super::disk::{Dir, Disk, is_own_unfinished_file};
 use super::log_files::LogFile;
 use super::snapshot::{Trailer, read_snapshot};
 use super::snapshot_body::SnapshotSink;
@@ -54,7 +54,7 @@ pub fn misnamed_files(disk: &dyn Disk) -> io::Result<Vec<MisnamedFile>> {
                 Dir::Snapshots | Dir::Logs => SnapshotFile::parse(name).is_none() && LogFile::parse(name).is_none(),
                 Dir::DataRoot | Dir::LogRoot => true,
             };
-            for name in names.iter().filter(|name| is_ignored(name) && !is_unfinished_file(name)) {
+            for name in names.iter().filter(|name| is_ignored(name) && !is_own_unfinished_file(name)) {
                 // The rest of a data directory can have files that this user may not read.
                 if let Ok(Some(content)) = content(disk, dir, name) {
                     found.push(MisnamedFile { dir, name: name.clone(), content });

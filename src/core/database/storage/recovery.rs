@@ -48,6 +48,8 @@ pub struct RecoveryOptions {
     /// Whether the server is a member of an ensemble. A member gets txns that it has lost from a leader. A standalone
     /// server must not start without them.
     pub is_ensemble_member: bool,
+    /// Whether the files that were discarded earlier leave room for the end of a log.
+    pub may_keep_tail: bool,
 }
 
 impl RecoveryOptions {
@@ -59,6 +61,7 @@ impl RecoveryOptions {
             trust_empty_snapshot: config.trust_empty_snapshot,
             body_bytes_max: config.record_bytes_max(),
             is_ensemble_member: config.is_distributed(),
+            may_keep_tail: true,
         }
     }
 }
@@ -70,6 +73,7 @@ impl Default for RecoveryOptions {
             trust_empty_snapshot: false,
             body_bytes_max: BODY_BYTES_MAX_DEFAULT,
             is_ensemble_member: false,
+            may_keep_tail: true,
         }
     }
 }
@@ -119,15 +123,15 @@ pub enum RecoveryNote {
     TailCut(Tail),
     /// There are other bytes after the padding of a log file. They were left there and are not read.
     HoleLeft(Tail),
+    /// The bytes after the last good record of the log are in the file with this name.
+    TailKept(String),
     /// There is an `initialize` marker.
     MarkerFound,
     /// See [`DatabaseOrigin::Lost`]: there is no txn.
     NotVoting,
     /// See [`DatabaseOrigin::Lost`]: logged txns are missing.
     TxnsMissing(MissingTxns),
-    /// Logged txns are missing, and there is an `initialize` marker.
-    LossAccepted(MissingTxns),
-    /// A standalone server starts without the last txns that it has logged, as Apache would.
+    /// A standalone server starts on a copy that was made while the last txns were logged.
     EndMissing(MissingTxns),
     /// [`LAST_LOGGED_FILE`] cannot be parsed.
     LastLoggedDamaged,
@@ -176,23 +180,18 @@ impl fmt::Display for RecoveryNote {
             RecoveryNote::HoleLeft(Tail { file, offset, .. }) => {
                 write!(f, "{file} has data after its last record, which ends at byte {offset}: ignoring it as an interrupted write")
             }
+            RecoveryNote::TailKept(name) => {
+                write!(f, "kept the end of that log in {name}: if the disk has lost a block, it has acknowledged writes")
+            }
             RecoveryNote::MarkerFound => f.write_str("found the file initialize: this server may vote with an empty database"),
             RecoveryNote::NotVoting => f.write_str(
                 "the database is empty, db.autocreate=false or bootstrapOnce=true forbids a new database, and neither dataDir \
                  nor dataLogDir contains a file named initialize: not voting until a leader has sent the database",
             ),
-            RecoveryNote::TxnsMissing(missing) => write!(
-                f,
-                "{missing}: not voting until a leader has sent the database; if no other member has it either, restore the \
-                 missing files, or create an empty file named initialize in dataDir and restart to accept the loss"
-            ),
-            RecoveryNote::LossAccepted(missing) => {
-                write!(f, "{missing}: continuing without the missing transactions, because there is a file named initialize")
-            }
+            RecoveryNote::TxnsMissing(missing) => write!(f, "{missing}: not voting until a leader has sent the database"),
             RecoveryNote::EndMissing(missing) => write!(
                 f,
-                "{missing}: continuing without the missing transactions. That is expected in a copy of a running server's \
-                 directory; otherwise the disk has lost acknowledged writes"
+                "{missing}: continuing without the missing transactions, because this is a copy of a running server's directory"
             ),
             RecoveryNote::LastLoggedDamaged => write!(
                 f,
@@ -270,6 +269,14 @@ pub enum RecoveryError {
     /// A standalone server has no files, may not create them, and has no leader to wait for.
     #[error("there is no database, and db.autocreate=false or bootstrapOnce=true forbids a new one")]
     NoDatabase,
+    /// The end of a log would have to be kept, and the files that were kept earlier have reached their limit.
+    #[error(
+        "the end of {log} has to be cut off and kept, but the files discarded.* take a tenth of the volume already"
+    )]
+    NoRoom {
+        /// The name of the log.
+        log: String,
+    },
     /// A standalone server has the files of a member that was repairing itself.
     #[error("these directories belong to a member of an ensemble that had not finished replacing its damaged database")]
     RepairUnfinished,

@@ -6,11 +6,14 @@
 use std::fmt::Write as _;
 use std::io;
 
+use super::consent::Loss;
 use super::disk::{Dir, Disk, read_if_exists, write_text};
 use super::epochs::Epochs;
+use super::recovery::RecoveryError;
 use super::remains::Remains;
+use super::txn_log::{LogError, LogFault};
 use crate::time::{Millis, WallTime};
-use crate::wire::ids::Epoch;
+use crate::wire::ids::{Epoch, Zxid};
 
 /// The file that exists from the first change that a repair makes until the member has joined a leader's epoch.
 pub const REPAIR_MARKER: &str = "repairInProgress";
@@ -100,12 +103,69 @@ impl RepairHistory {
 pub struct Damage {
     /// What is wrong, for the operator.
     pub reason: String,
-    /// Whether an earlier process has begun this repair, so that it is in the [`RepairHistory`] already.
-    pub is_resumed: bool,
+    /// `None` if the disk has reported an error, so that nothing tells which txns are lost.
+    pub cause: Option<DamageCause>,
     /// The epochs with which the member starts. It must not read or write the epoch files for that.
     pub epochs: Epochs,
     /// What the files still show.
     pub remains: Remains,
+}
+
+/// What a server would have to do without, in order to go on with its own files.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum DamageCause {
+    /// The log from this place on.
+    Log {
+        /// The name of the file.
+        file: String,
+        /// The place in it, bytes.
+        offset: u64,
+    },
+    /// All after this txn, because a snapshot is damaged that stood for a gap in the log.
+    After(Zxid),
+    /// The snapshot that the log continues, and so everything.
+    Snapshots,
+    /// The epoch files.
+    Epochs,
+    /// What an earlier process has removed when it began a repair. That is in the [`RepairHistory`] already.
+    UnfinishedRepair,
+}
+
+impl DamageCause {
+    /// `None` if giving up data would not help.
+    #[must_use]
+    pub fn of(error: &RecoveryError) -> Option<Self> {
+        match error {
+            RecoveryError::Log(LogError { fault: LogFault::Io(_), .. }) => None,
+            RecoveryError::Log(LogError { file, offset, .. }) | RecoveryError::Apply { file, offset, .. } => {
+                Some(Self::Log { file: file.clone(), offset: *offset })
+            }
+            RecoveryError::LostWithSnapshot { last_found, .. } => Some(Self::After(*last_found)),
+            RecoveryError::LogWithoutSnapshot { .. } | RecoveryError::NoGoodSnapshot { .. } => Some(Self::Snapshots),
+            RecoveryError::RepairUnfinished => Some(Self::UnfinishedRepair),
+            RecoveryError::Io(_)
+            | RecoveryError::Missing(_)
+            | RecoveryError::NoDatabase
+            | RecoveryError::NoRoom { .. } => None,
+        }
+    }
+}
+
+/// A tree has failed its digests at a start (rule R8).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Suspicion {
+    /// The txn with which the mismatch begins.
+    pub since: Zxid,
+    /// Whether zkd has written those digests. Apache's can be false.
+    pub is_certain: bool,
+}
+
+impl Suspicion {
+    /// What an operator accepts with this tree.
+    #[must_use]
+    pub fn loss(self) -> Loss {
+        Loss(format!("what the tree lacks that has failed its digests since {}", self.since))
+    }
 }
 
 /// A change of files during a repair, in the order in which they come.
@@ -119,4 +179,6 @@ pub enum RepairStep {
     Finish,
     /// No repair: the leader's database that has arrived is suspect, so the files that it has replaced are kept.
     KeepReplaced,
+    /// No repair: the txns after this one are about to be given up, and may be the only copy, so they are kept.
+    KeepTxnsAfter(Zxid),
 }

@@ -36,6 +36,8 @@ pub struct DatabaseLoader {
     snapshot_differs: bool,
     compared: u64,
     mismatches: u64,
+    /// The first digest that differs, of those after the last one that matches.
+    differs_since: Option<Zxid>,
     /// The last txns, for learners.
     history: History,
     history_txns: usize,
@@ -61,6 +63,7 @@ impl DatabaseLoader {
             snapshot_differs: false,
             compared: 0,
             mismatches: 0,
+            differs_since: None,
             history: History::new(history_txns),
             history_txns,
         }
@@ -95,6 +98,11 @@ impl DatabaseLoader {
         self.database.digest_check.verdict() == TreeVerdict::Differs
     }
 
+    /// If the tree [fails its digests](Self::fails_digests): the txn or snapshot with which that begins.
+    pub(crate) fn differs_since(&self) -> Option<Zxid> {
+        self.fails_digests().then(|| self.differs_since.unwrap_or_default())
+    }
+
     /// Returns the database that replaces a server's, after its log was truncated.
     #[must_use]
     pub fn into_reloaded(self, durable: Durable) -> ReloadedDatabase {
@@ -102,10 +110,11 @@ impl DatabaseLoader {
     }
 
     /// Compares the digest of a snapshot.
-    fn compare_snapshot(&mut self, said: u64) {
+    fn compare_snapshot(&mut self, zxid: Zxid, said: u64) {
         let verdict = self.database.judge_snapshot(said);
         self.compared += u64::from(verdict != TreeVerdict::Unverified);
         self.snapshot_differs = verdict == TreeVerdict::Differs;
+        self.note_verdict(zxid, verdict);
     }
 
     /// Compares the digest of a txn.
@@ -117,6 +126,12 @@ impl DatabaseLoader {
         self.snapshot_differs = false;
         self.compared += 1;
         self.mismatches += u64::from(verdict == TreeVerdict::Differs);
+        self.note_verdict(entry.header.zxid, verdict);
+    }
+
+    fn note_verdict(&mut self, zxid: Zxid, verdict: TreeVerdict) {
+        let since = self.differs_since.unwrap_or(zxid);
+        self.differs_since = (verdict == TreeVerdict::Differs).then_some(since);
     }
 }
 
@@ -153,6 +168,7 @@ impl RecoveryTarget for DatabaseLoader {
         self.snapshot_differs = false;
         self.compared = 0;
         self.mismatches = 0;
+        self.differs_since = None;
         self.history.clear();
     }
 
@@ -171,7 +187,7 @@ impl RecoveryTarget for DatabaseLoader {
             // snapshots without a digest hold a tree that a leader has sent, which may be fuzzy.
             Some((Zxid::ZERO, _)) => zxid != Zxid::ZERO,
             Some((at, tree)) if at == zxid => {
-                self.compare_snapshot(tree);
+                self.compare_snapshot(zxid, tree);
                 false
             }
             // The tree has this digest once the txns up to `at` are replayed.
@@ -198,7 +214,7 @@ impl RecoveryTarget for DatabaseLoader {
             self.expected = None;
             self.database.digest_check.set_fuzzy(false);
             if zxid == expected.zxid {
-                self.compare_snapshot(expected.tree);
+                self.compare_snapshot(zxid, expected.tree);
                 return Ok(());
             }
         }

@@ -3,6 +3,7 @@
 use super::server::QuorumPeer;
 use super::state::RepairState;
 use crate::database::storage::epochs::Epochs;
+use crate::database::storage::repair::Suspicion;
 use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::time::{Instant, Now};
 use crate::wire::ids::{Sid, Zxid};
@@ -42,15 +43,10 @@ impl QuorumPeer {
         self
     }
 
-    /// R8: whether the tree has failed its digests at a start.
+    /// R8: set if the tree has failed its digests at a start.
     #[must_use]
-    pub const fn is_tree_suspect(&self) -> bool {
-        self.state.is_tree_suspect()
-    }
-
-    /// R8: an operator has decided to go on with a tree that has failed its digests.
-    pub fn accept_tree(&mut self) {
-        self.state.accept_tree();
+    pub const fn suspicion(&self) -> Option<Suspicion> {
+        self.state.suspicion()
     }
 
     /// What a scrub has to find; `None` while this server does not serve, or if it keeps nothing on disk.

@@ -7,7 +7,9 @@ use super::outbox::Outbox;
 use super::role_status::LearnerStatus;
 use super::state::PeerState;
 use crate::events::Event;
-use crate::replication::zab::{DigestMessage, LearnerInfo, Membership, Packet, PeerFeatures, Proof, Standing};
+use crate::replication::zab::{
+    DigestMessage, LearnerInfo, Membership, Packet, PeerFeatures, Proof, Standing, StateSummary,
+};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::{Epoch, LinkId, Sid, Zxid};
 
@@ -60,8 +62,8 @@ pub(super) struct LearnerHandler {
     pub(super) heard_at: Instant,
     /// Until when its silence is no sign of failure. See [`PeerState::excused_until`].
     pub(super) excused_until: Option<Instant>,
-    /// The last txn in its log when it accepted the epoch.
-    pub(super) came_with: Zxid,
+    /// The history that it has reported when it accepted the epoch.
+    pub(super) came_with: Option<StateSummary>,
     /// The last txn that it has acknowledged.
     pub(super) acked: Zxid,
     /// The last committed txn that it was sent before NEWLEADER. For these it sends no ACK.
@@ -187,6 +189,14 @@ impl LearnerHandler {
         peer.outbox.send_to_learner(self.link, &Packet::Unleased(times.collect()));
     }
 
+    /// Sends HADDATA, if it understands that.
+    pub(super) fn send_voters_with_data(&self, peer: &mut PeerState) {
+        if self.features.tracks_voters_with_data() {
+            let voters = peer.losses.voters_with_data.iter().map(|(sid, zxid)| (*sid, *zxid));
+            peer.outbox.send_to_learner(self.link, &Packet::HadData(voters.collect()));
+        }
+    }
+
     /// Sends UPTODATE: from now on the learner serves clients.
     pub(super) fn let_serve(&mut self, peer: &mut PeerState, now: Now) {
         peer.outbox.let_learner_serve(self.link);
@@ -195,7 +205,8 @@ impl LearnerHandler {
         }
         // R8: copies of a suspect tree must not outvote a sound one either.
         if peer.is_tree_suspect() && self.synced_by == SyncMethod::Snapshot && self.features.is_zkd() {
-            peer.outbox.send_to_learner(self.link, &Packet::Digest(DigestMessage::Suspect(self.synced_upto)));
+            let warning = if peer.withholds_tree() { DigestMessage::Withheld } else { DigestMessage::Suspect };
+            peer.outbox.send_to_learner(self.link, &Packet::Digest(warning(self.synced_upto)));
         }
         self.stage = LearnerStage::Serving;
         self.heard_at = now.instant;

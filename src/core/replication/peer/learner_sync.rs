@@ -140,6 +140,7 @@ fn synchronise(learners: &mut LearnerHandlers, peer: &mut PeerState, link: LinkI
     }
     // Whoever has a part of this history must know who may be serving its sessions.
     learner.send_unleased(peer);
+    learner.send_voters_with_data(peer);
     debug!(learner = learner.sid.map(|sid| sid.0), has = %zxid, last = %last, ?plan, "synchronising a learner");
     match plan {
         SyncPlan::Diff { from, .. } | SyncPlan::Trunc { to: from } => {

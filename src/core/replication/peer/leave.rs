@@ -20,8 +20,6 @@ pub(super) enum AfterRole {
     Without(Sid),
     /// An election after a pause.
     Pause(Millis),
-    /// A pause, and then an election in which this server is no candidate at first (E11).
-    Aside(Millis),
     /// An election in which a leader is passed over for a time.
     Avoid { leader: Sid, duration: Millis },
     /// The next role without an election.

@@ -57,6 +57,7 @@ pub use server::QuorumPeer;
 pub use self::state::{OracleAnswer, ProposalSizes, RepairState, VoterTooSmall};
 use crate::database::pipeline::{ClientConnection, DatabaseBuilder, SessionRequest, SharedDatabase, WriteRequest};
 use crate::database::storage::Durable;
+use crate::database::storage::consent::{AcceptedLoss, Consent};
 use crate::database::storage::epochs::{EpochFile, Epochs};
 use crate::database::storage::repair::RepairStep;
 use crate::database::storage::snapshot::SnapshotDigest;
@@ -177,6 +178,8 @@ pub enum Output {
     DiscardAbove(Zxid),
     /// Change files for a repair.
     Repair(RepairStep),
+    /// Add a loss to the file `acceptedLosses`.
+    RecordLoss(AcceptedLoss),
     /// Write an epoch file. Completion is reported with [`Input::EpochWritten`].
     WriteEpoch(EpochFile, Epoch),
     /// Write the file `ensembleRecord`.
@@ -273,6 +276,7 @@ impl Output {
             Self::Append(_) | Self::RollLog | Self::WriteSnapshot(_) | Self::ReadLog { .. } => Some(FileWork::Starts),
             Self::DiscardAbove(_)
             | Self::Repair(_)
+            | Self::RecordLoss(_)
             | Self::WriteEpoch(..)
             | Self::WriteEnsembleRecord(_)
             | Self::Truncate(_)
@@ -353,6 +357,10 @@ pub struct RecoveredState {
     pub committed: Zxid,
     /// The content of the file `ensembleRecord`; `None` if it is damaged.
     pub record: Option<EnsembleRecord>,
+    /// What is left of the operator's consent to a loss.
+    pub consent: Consent,
+    /// Whether the start has given up txns with that consent.
+    pub has_accepted_loss: bool,
 }
 
 /// How the event loop drives a server.

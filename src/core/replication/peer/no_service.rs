@@ -7,7 +7,7 @@ use super::server::{QuorumPeer, Role};
 use super::state::PeerState;
 use crate::config::ServerAddress;
 use crate::events::Event;
-use crate::replication::zab::{Election, EnsembleRecord, HistoryState, Oracle};
+use crate::replication::zab::{Election, HistoryState, Oracle};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::{Sid, Zxid};
 
@@ -26,6 +26,8 @@ pub(super) struct NoService {
     ended: Option<EndedRole>,
     /// Why this server could not join its last leader. Unlike other ends of a role, this is likely to happen again.
     refusal: Option<String>,
+    /// The writes for which this server waited at the end of its last attempt to lead, and what to do.
+    pub(super) missing_writes: Option<String>,
 }
 
 /// When the reason for not serving is given next.
@@ -56,6 +58,7 @@ impl NoService {
         if serves {
             self.due = None;
             self.refusal = None;
+            self.missing_writes = None;
         } else {
             self.due.get_or_insert(Due { report_at: now.instant + REPORT_EVERY, log_at: now.instant + LOG_EVERY });
         }
@@ -66,7 +69,7 @@ impl NoService {
         self.ended = Some(EndedRole { reason: reason.to_owned(), at: now.instant });
         self.refusal = match next {
             AfterRole::Avoid { leader, .. } => Some(format!("it does not follow server {}: {reason}", leader.0)),
-            AfterRole::Pause(_) | AfterRole::Aside(_) => Some(reason.to_owned()),
+            AfterRole::Pause(_) => Some(reason.to_owned()),
             AfterRole::Election | AfterRole::Without(_) | AfterRole::HandOver(_) => None,
         };
     }
@@ -104,7 +107,13 @@ impl QuorumPeer {
         if now.instant < due.earliest() {
             return;
         }
-        let reason = self.why_no_service(now, election);
+        let mut reason = self.why_no_service(now, election);
+        if let Some(Sid(id)) = self.state.members.hung_up {
+            reason = format!(
+                "server {id} has hung up while it was synchronised; if its log names a length or a field that is too large, \
+                 raise its jute.maxbuffer. Now {reason}"
+            );
+        }
         if now.instant >= due.log_at {
             due.log_at = now.instant + LOG_EVERY;
             Event::NotServing { reason: &reason }.report();
@@ -120,6 +129,11 @@ impl QuorumPeer {
         let peer = &self.state;
         let refusal = self.no_service.refusal.as_ref();
         match &self.role {
+            _ if peer.disk_full && peer.losses.is_keeping_txns => {
+                "it has no room to keep transactions that the leader lacks; free some space in dataDir and dataLogDir, or move \
+                 their version-2/discarded.* to a safe place"
+                    .to_owned()
+            }
             _ if peer.disk_full => "the disk of dataDir or dataLogDir is full; free some space on it".to_owned(),
             Role::Looking { .. } => {
                 let just_ended = self.no_service.ended_within(now, ANSWER_TIMEOUT);
@@ -131,13 +145,16 @@ impl QuorumPeer {
                 let has_given_way = self.no_service.ended_within(now, next_attempt).is_none();
                 let is_outdated = !has_quorum || (has_given_way && own_reason.is_some());
                 match (refusal, just_ended) {
+                    (None, _) if has_quorum && let Some(missing) = &self.no_service.missing_writes => missing.clone(),
                     (Some(refusal), Some(_)) => refusal.clone(),
                     (Some(refusal), None) if !is_outdated => refusal.clone(),
                     (None, Some(ended)) => format!("a new leader election has started: {ended}"),
                     (_, None) => own_reason.unwrap_or_else(|| why_no_leader(peer, election)),
                 }
             }
-            Role::Leading(leading) => why_no_followers(peer, leading),
+            Role::Leading(leading) => {
+                leading.why_writes_may_be_missing(peer).unwrap_or_else(|| why_no_followers(peer, leading))
+            }
             Role::Following(following) => {
                 let leader = following.leader;
                 let sid = leader.0;
@@ -175,23 +192,18 @@ fn why_this_server_waits(peer: &PeerState, election: &Election) -> Option<String
             "the database here is damaged, so this server does not vote until a leader has sent it a new one; that needs \
              a quorum of other members with intact files"
         }
-        HistoryState::Lost if peer.log.last == Zxid(-1) && peer.epochs.accepted < 0 => {
+        HistoryState::Lost if peer.log.last == Zxid(-1) && peer.losses.in_files.is_none() => {
             "this server is empty, and waits to join the existing ensemble; it does not vote until a leader \
              has sent it the database. If a majority has lost its data, see `zkd recover`; to start a new \
              ensemble, create an empty file `initialize` in dataDir and restart"
         }
         HistoryState::Lost if peer.log.last == Zxid(-1) => {
             "logged transactions are missing here, so this server does not vote until a leader has sent it the database; \
-             if the other members cannot elect a leader, restore the files, or accept the loss by creating an empty \
-             file `initialize` in dataDir and restarting"
+             start the other members, or put the missing files back"
         }
         HistoryState::Lost if let Some(reason) = peer.members.mismatch => reason,
         HistoryState::Lost => {
-            return Some(format!(
-                "{} is damaged, so this server does not vote until a leader has sent it the database; if the other members \
-                 cannot elect a leader and all have the same server.N entries, remove that file and restart",
-                EnsembleRecord::FILE
-            ));
+            "ensembleRecord is damaged, so this server does not vote until a leader has sent it the database; start the other members"
         }
         HistoryState::Replaceable => {
             "another member has data that this server lacks, so this server waits for that member to lead; to continue \
@@ -202,7 +214,12 @@ fn why_this_server_waits(peer: &PeerState, election: &Election) -> Option<String
         }
         HistoryState::Known => return peer.why_members_are_in_doubt(),
     };
-    Some(reason.to_owned())
+    match &peer.losses.in_files {
+        Some(loss) if peer.provenance.state == HistoryState::Lost => {
+            Some(format!("{reason}. {}", peer.losses.step_for(loss)))
+        }
+        _ => Some(reason.to_owned()),
+    }
 }
 
 fn why_no_leader(peer: &PeerState, election: &Election) -> String {
@@ -213,6 +230,7 @@ fn why_no_leader(peer: &PeerState, election: &Election) -> String {
                 not count"
             .to_owned();
     }
+    let has_configured_quorum = peer.members().is_quorum(|sid| !silent.contains(&sid));
     let silent = silent.into_iter().filter(|sid| peer.membership().server(*sid).is_some()).collect();
     let silent = list(peer, silent, |address| address.election_port);
     let oracle = if quorums.oracle() == Oracle::Denies {
@@ -220,9 +238,17 @@ fn why_no_leader(peer: &PeerState, election: &Election) -> String {
     } else {
         ""
     };
-    format!(
+    let reason = format!(
         "there is no quorum without {silent}{oracle}; start the servers that are down, or find out why their election ports are unreachable"
-    )
+    );
+    match peer.loss_of_earlier_voters() {
+        Some(loss) if has_configured_quorum => format!(
+            "{reason}. A majority of the voters from before the server.N entries were changed is required too, because they may \
+             have newer writes. {}",
+            peer.losses.step_for(&loss)
+        ),
+        _ => reason,
+    }
 }
 
 fn why_no_followers(peer: &PeerState, leading: &Leader) -> String {

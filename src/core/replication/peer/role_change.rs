@@ -9,7 +9,7 @@ use super::leave::{AfterRole, HandOver, Leave, Outcome};
 use super::server::{QuorumPeer, Role};
 use super::state::Upstream;
 use crate::events::Event;
-use crate::replication::zab::{HistoryState, Notification, Proof, Standing};
+use crate::replication::zab::{Ensemble, HistoryState, Notification, Proof, Standing};
 use crate::time::{Millis, Now};
 use crate::wire::ids::Sid;
 
@@ -22,7 +22,7 @@ const READ_ONLY_AFTER: Millis = Millis(2000);
 impl QuorumPeer {
     /// Ends the role.
     pub(super) fn wind_up(&mut self, now: Now, leave: Leave) {
-        let Leave { reason, next } = self.stand_aside().unwrap_or(leave);
+        let Leave { reason, next } = leave;
         match (&self.election, &self.role) {
             (Some(_), Role::Leading(_)) => Event::SteppedDown { reason: &reason }.report(),
             (Some(_), _) => Event::StoppedFollowing { reason: &reason }.report(),
@@ -36,10 +36,6 @@ impl QuorumPeer {
                 AfterRole::Election => {}
                 AfterRole::Without(leader) => election.unreachable(leader),
                 AfterRole::Pause(pause) => not_before += pause,
-                AfterRole::Aside(pause) => {
-                    not_before += pause;
-                    election.stand_aside(not_before);
-                }
                 AfterRole::Avoid { leader, duration } => election.avoid(leader, now.instant + duration),
                 AfterRole::HandOver(named) => hand_over = Some(named),
             }
@@ -66,35 +62,14 @@ impl QuorumPeer {
         }
         self.state.outbox.discard_packets();
         self.no_service.role_ended(now, &reason, next);
+        if let Role::Leading(leader) = &self.role {
+            self.no_service.missing_writes = leader.why_writes_may_be_missing(&self.state);
+        }
         self.state.ended_roles += 1;
         self.role = Role::WindingUp { not_before, hand_over };
         self.state.log.history.release_all();
         self.state.hold_clients(now, local, upstream);
         self.report_looking();
-    }
-
-    /// E11: lets the others elect a leader without a txn that one of them cannot read. If each voter that keeps hanging up lacks
-    /// a committed txn, this server only names the cause, and stays a candidate.
-    fn stand_aside(&mut self) -> Option<Leave> {
-        let Role::Leading(leader) = &self.role else { return None };
-        let mut failing = self.state.membership().voters();
-        failing.retain(|sid| leader.may_be_unreadable_for(&self.state, *sid));
-        let Sid(id) = *failing.first()?;
-        let known_committed = self.state.provenance.known_committed;
-        let has_all_committed =
-            |sid| self.state.members.hang_ups.get(sid).is_some_and(|hang_ups| hang_ups.came_with >= known_committed);
-        let others_can_go_on = failing.iter().any(has_all_committed);
-        Leader::forgive_last_hang_ups(&mut self.state);
-        let reason = format!(
-            "server {id} keeps hanging up while it is synchronised; if its log names a length or a field that is too large, \
-             raise its jute.maxbuffer"
-        );
-        if !others_can_go_on {
-            // If another member has lost its disk, the others could elect a leader that lacks acknowledged writes.
-            return Some(Leave::because(reason));
-        }
-        // Even a vote for nobody would delay an election among Apache servers. An earlier release begins a second later.
-        Some(Leave { reason, next: AfterRole::Aside(2 * self.state.avoid_time()) })
     }
 
     /// Looks for a leader once the whole log is synced: a vote covers everything in it (election.md 4). Txns that are not
@@ -132,7 +107,13 @@ impl QuorumPeer {
         if self.election.is_none() {
             return Ok(());
         }
-        self.learn_members(now, from, heard, proof)?;
+        let members = self.state.members.parse(heard);
+        let mut is_behind = false;
+        if let Some(members) = &members {
+            self.learn_members(now, from, heard, proof, members)?;
+            let is_member = proof.standing(from, self.state.membership()) == Standing::Member;
+            is_behind = is_member && self.state.note_witness(from, members, heard.committed.as_ref());
+        }
         let Some(election) = &mut self.election else { return Ok(()) };
         let membership = self.state.membership();
         match proof.standing(from, membership) {
@@ -140,18 +121,31 @@ impl QuorumPeer {
             Standing::Member | Standing::Unlisted => election.receive(now, from, heard, membership),
             Standing::OtherHost => election.answer(now, from, heard, membership),
         }
+        // L2: the next election may find a better leader.
+        if is_behind && matches!(&self.role, Role::Leading(leader) if leader.epoch().is_none()) {
+            return Err(Leave::because(format!("server {} has acknowledged writes that this server lacks", from.0)));
+        }
         Ok(())
     }
 
     /// While this server looks for a leader, it learns of other members from notifications. If newer ones are committed, the
     /// election begins again with them (election.md 6).
-    fn learn_members(&mut self, now: Now, from: Sid, heard: &Notification, proof: &Proof) -> Outcome {
-        let Some(members) = self.state.members.parse(heard) else { return Ok(()) };
-        self.state.note_config(from, proof, &members);
+    fn learn_members(
+        &mut self,
+        now: Now,
+        from: Sid,
+        heard: &Notification,
+        proof: &Proof,
+        members: &Ensemble,
+    ) -> Outcome {
+        if self.state.is_foreign(heard.committed.as_ref()) {
+            return Ok(());
+        }
+        self.state.note_config(from, proof, members);
         let Role::Looking { .. } = self.role else { return Ok(()) };
         let Some(election) = &mut self.election else { return Ok(()) };
-        let is_news = self.state.adopt_members(now, from, proof, &members);
-        self.state.learn_candidates(from, proof, &members, heard.second_members().as_ref());
+        let is_news = self.state.adopt_members(now, from, proof, members);
+        self.state.learn_candidates(from, proof, members, heard.second_members().as_ref());
         if !is_news {
             return Ok(());
         }
@@ -169,7 +163,8 @@ impl QuorumPeer {
         let is_looking = matches!(self.role, Role::Looking { .. });
         let elected = if is_looking { election.step(now, self.state.quorums()) } else { None };
         while let Some((sid, notification)) = election.poll_send() {
-            self.state.outbox.push(Output::Notify(sid, notification));
+            let committed = Some(self.state.committed_history());
+            self.state.outbox.push(Output::Notify(sid, Notification { committed, ..notification }));
         }
         if let Some(leader) = elected {
             debug!(leader = leader.0, round = election.round(), "the election is decided");

@@ -387,6 +387,10 @@ impl QuorumPeer {
 
     fn connect(&mut self, now: Now, connection: &Arc<ClientConnection>, request: &SessionRequest) -> Outcome {
         let state = &mut self.state;
+        if state.withholds_tree() {
+            state.outbox.abort_client(connection);
+            return Ok(());
+        }
         // Apache closes the session's connection first (CL-10), which would let any client disconnect any other.
         let has_secret = state.database.read().session_passwords().has_secret();
         if has_secret && request.session != SessionId::NONE && !state.has_password(request) {
@@ -523,6 +527,7 @@ impl QuorumPeer {
             Role::Leading(leader) => {
                 if leader.needs_review(&self.state) {
                     leader.commit(&mut self.state, now);
+                    leader.update_voters_with_data(&mut self.state);
                 }
                 leader.confirm(&mut self.state, now);
                 leader.apply(&mut self.state, now);

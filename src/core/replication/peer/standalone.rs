@@ -23,6 +23,7 @@ impl Standalone {
         peer.commit(last);
         let mut coordinator = WriteCoordinator::begin(peer, now, last);
         coordinator.close_orphans(peer, now)?;
+        coordinator.end_sessions_after_loss(peer, now)?;
         peer.fork_if_written();
         peer.report_status(RoleStatus { mode: Mode::Standalone, serves: true, since: last, ..RoleStatus::default() });
         Ok(Self { coordinator })

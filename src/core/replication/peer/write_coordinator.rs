@@ -66,6 +66,7 @@ impl WriteCoordinator {
     /// Begins after the txn `last`. All sessions get their full timeouts again, and no connection has them yet.
     pub(super) fn begin(peer: &mut PeerState, now: Now, last: Zxid) -> Self {
         peer.database.write().set_leader_knows_clickhouse(true);
+        peer.database.write().set_zkd_digests_after(Some(last));
         peer.fit_data_limit_to_tree();
         let mut sessions = Sessions::new(peer.config.settings.tick());
         let prepare = {
@@ -156,6 +157,18 @@ impl WriteCoordinator {
             propose(peer, prepared, Origin::NoClientRecorded)?;
         }
         Ok(())
+    }
+
+    /// L4: after an accepted loss, a client may believe in a lock that is gone, so no session goes on.
+    pub(super) fn end_sessions_after_loss(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
+        if !std::mem::take(&mut peer.losses.ends_sessions) {
+            return Ok(());
+        }
+        // Even without a session, a txn has to show that the history has gone on from here.
+        self.propose_nothing(peer, now)?;
+        let mut sessions: Vec<_> = peer.database.read().sessions().keys().copied().collect();
+        sessions.sort_unstable();
+        sessions.into_iter().try_for_each(|session| self.close_session(peer, now, session))
     }
 
     pub(super) fn connect(

@@ -16,6 +16,8 @@ pub enum DigestMessage {
     /// My tree is suspect (R8). A learner says so before its answer, and a leader to a learner that has copied that tree.
     /// Servers of 0.5 and before ignore this.
     Suspect(Zxid),
+    /// Leader to learner, in place of [`Self::Suspect`]: and zkd has written the digests that it fails. 0.6.0 reads this as that.
+    Withheld(Zxid),
     /// Learner to leader, before its answer: my tree is an unconfirmed copy (R9). Earlier servers ignore this.
     Copied(Zxid),
     /// Leader to learner: your digest after that txn is known to be the ensemble's. Earlier servers ignore this.
@@ -31,6 +33,7 @@ impl DigestMessage {
             Self::Answer(zxid, digest) => (zxid, [2, digest]),
             Self::Outvoted(zxid) => (zxid, [3, 0]),
             Self::Suspect(zxid) => (zxid, [4, 0]),
+            Self::Withheld(zxid) => (zxid, [4, 1]),
             Self::Copied(zxid) => (zxid, [5, 0]),
             Self::Confirmed(zxid) => (zxid, [6, 0]),
         }
@@ -43,6 +46,7 @@ impl DigestMessage {
             1 => Some(Self::Question(zxid)),
             2 => Some(Self::Answer(zxid, digest)),
             3 => Some(Self::Outvoted(zxid)),
+            4 if digest == 1 => Some(Self::Withheld(zxid)),
             4 => Some(Self::Suspect(zxid)),
             5 => Some(Self::Copied(zxid)),
             6 => Some(Self::Confirmed(zxid)),

@@ -4,7 +4,7 @@
 //! configuration, a server could be elected while the others, by the old one, still follow another leader. So it also requires
 //! a quorum of the configurations in this file (docs/internals/replication.md).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 use std::io;
 
@@ -28,6 +28,9 @@ pub struct EnsembleRecord {
     pub unleased: Option<BTreeSet<Sid>>,
     /// Whether the tree came from a leader's snapshot, and no comparison has confirmed it since (rule R9).
     pub is_tree_copied: bool,
+    /// The voters that have had data, each with a committed txn that it had, or zero (rule L1). `None` in the record of an earlier
+    /// release.
+    pub voters_with_data: Option<BTreeMap<Sid, Zxid>>,
 }
 
 impl EnsembleRecord {
@@ -60,7 +63,8 @@ impl EnsembleRecord {
         let unleased = text.lines().find_map(|line| line.strip_prefix(UNLEASED)).and_then(parse_sids);
         let dropped_epoch = text.lines().find_map(|line| line.strip_prefix(DROPPED)?.trim().parse().ok());
         let is_tree_copied = text.lines().any(|line| line.trim() == COPIED);
-        let mut record = Self { dropped_epoch, unleased, is_tree_copied, ..Self::default() };
+        let voters_with_data = text.lines().find_map(|line| line.strip_prefix(HAD_DATA)).and_then(parse_voters);
+        let mut record = Self { dropped_epoch, unleased, is_tree_copied, voters_with_data, ..Self::default() };
         let lines: Vec<_> =
             text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
         let mut sections = lines.split(|line| *line == MEMBERS);
@@ -114,12 +118,23 @@ const DROPPED: &str = "# dropped epoch:";
 const BEFORE_FORK: &str = "# before the fork:";
 /// The line for [`EnsembleRecord::is_tree_copied`], which earlier releases take for a comment.
 const COPIED: &str = "# the tree is an unconfirmed copy";
+/// Begins the line with [`EnsembleRecord::voters_with_data`], which earlier releases take for a comment.
+const HAD_DATA: &str = "# voters that have had data:";
 /// The line before each configuration.
 const MEMBERS: &str = "members";
 
 /// Reads IDs that are separated by spaces. `None` if one of them is invalid.
 fn parse_sids(text: &str) -> Option<BTreeSet<Sid>> {
     text.split_whitespace().map(|sid| sid.parse().ok().map(Sid)).collect()
+}
+
+/// Reads words like `2=0x100000005`. `None` if one of them is invalid.
+fn parse_voters(text: &str) -> Option<BTreeMap<Sid, Zxid>> {
+    let voter = |word: &str| {
+        let (sid, zxid) = word.split_once('=')?;
+        Some((Sid(sid.parse().ok()?), zxid.parse().ok()?))
+    };
+    text.split_whitespace().map(voter).collect()
 }
 
 /// Reads a line like `epoch 5 after 400000123 mark 1f`.
@@ -141,6 +156,13 @@ impl fmt::Display for EnsembleRecord {
             f.push_str(UNLEASED);
             for sid in sids {
                 write!(f, " {}", sid.0)?;
+            }
+            f.push('\n');
+        }
+        if let Some(voters) = &self.voters_with_data {
+            f.push_str(HAD_DATA);
+            for (sid, zxid) in voters {
+                write!(f, " {}={zxid}", sid.0)?;
             }
             f.push('\n');
         }

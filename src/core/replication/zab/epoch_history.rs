@@ -214,6 +214,13 @@ impl EpochHistory {
         marked.any(|own| theirs().any(|start| (start.epoch, start.mark) == (own.epoch, own.mark)))
     }
 
+    /// Whether the marks prove that the two histories began in different ensembles.
+    #[must_use]
+    pub fn is_foreign_to(&self, other: &Self) -> bool {
+        let has_all_marks = |epochs: &Self| epochs.ensemble_id().is_some() && !epochs.was_led_by_apache();
+        has_all_marks(self) && has_all_marks(other) && !self.has_common_epoch(other)
+    }
+
     /// Whether the marks prove that one server has made the txns with the zxid `txn` in both histories.
     #[must_use]
     pub fn agrees_at(&self, txn: Zxid, other: &Self) -> bool {

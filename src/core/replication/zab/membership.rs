@@ -23,42 +23,19 @@ pub struct Membership {
     reported: BTreeMap<Sid, ServerSpec>,
     /// A server that is an observer whatever the configurations say: that of `zkd migrate trial`, which no member lists.
     guest: Option<Sid>,
-    /// `oraclePath` is set, so either of two earlier voters may have committed alone.
-    has_oracle: bool,
-    /// One of the earlier voters has come without data, so it cannot stand for the txns that it has acknowledged.
-    has_empty_voter: bool,
 }
 
 impl Membership {
     /// A membership with no change in progress.
     #[must_use]
     pub const fn settled(committed: Ensemble) -> Self {
-        Self {
-            committed,
-            proposed: None,
-            earlier: Vec::new(),
-            version_min: 0,
-            reported: BTreeMap::new(),
-            guest: None,
-            has_oracle: false,
-            has_empty_voter: false,
-        }
+        Self { committed, proposed: None, earlier: Vec::new(), version_min: 0, reported: BTreeMap::new(), guest: None }
     }
 
     /// The same, for a server that observes whatever the configurations say.
     #[must_use]
     pub fn with_guest(self, guest: Option<Sid>) -> Self {
         Self { guest, ..self }
-    }
-
-    pub(crate) const fn has_oracle(&self) -> bool {
-        self.has_oracle
-    }
-
-    /// The same, for a server with or without `oraclePath`.
-    #[must_use]
-    pub fn with_oracle(self, has_oracle: bool) -> Self {
-        Self { has_oracle, ..self }
     }
 
     /// The members in a server's configuration files. `proposed` is ignored unless it is newer than `committed`.
@@ -78,7 +55,7 @@ impl Membership {
         let proposed = config.proposed.clone().map(Ensemble::from_members).transpose()?;
         let proposed = if config.reconfig { proposed } else { None };
         let guest = if config.is_guest { config.my_id } else { None };
-        Ok(Self::with_proposed(committed, proposed).with_guest(guest).with_oracle(config.quorum.oracle.is_some()))
+        Ok(Self::with_proposed(committed, proposed).with_guest(guest))
     }
 
     /// The active configuration: the last committed one, or the static configuration.
@@ -128,36 +105,7 @@ impl Membership {
     #[must_use]
     pub fn can_reach_earlier_quorums(&self) -> bool {
         let can_vote = |sid| self.addressed().any(|members| members.is_voter(sid)) || self.reported.contains_key(&sid);
-        self.earlier.iter().all(|members| members.is_quorum(can_vote) || self.meets_every_quorum(members, can_vote))
-    }
-
-    /// Whether these servers include every voter of `earlier` that still is one, and the removed voters are no quorum of it. Then
-    /// one of them has each txn that it has committed, and it can commit no more without them.
-    pub(super) fn meets_every_quorum(&self, earlier: &Ensemble, is_in: impl Fn(Sid) -> bool) -> bool {
-        let is_kept = |sid: &Sid| self.committed.is_voter(*sid);
-        let may_have_served_alone = self.has_oracle && earlier.voters().count() == 2;
-        !may_have_served_alone
-            && !self.has_empty_voter
-            && !earlier.is_quorum(|sid| !is_kept(&sid))
-            && earlier.voters().filter(is_kept).all(is_in)
-    }
-
-    /// A server has no data. If it is an earlier voter, half of those no longer suffice. Returns true if that changes something.
-    pub fn note_empty(&mut self, sid: Sid) -> bool {
-        let is_news = !self.has_empty_voter && self.earlier.iter().any(|members| members.is_voter(sid));
-        self.has_empty_voter |= is_news;
-        is_news
-    }
-
-    /// An epoch is established, so its servers have data. Returns true if that changes something.
-    pub const fn forget_empty_voters(&mut self) -> bool {
-        std::mem::replace(&mut self.has_empty_voter, false)
-    }
-
-    /// Whether the earlier quorums are out of reach only because one of their voters is empty.
-    #[must_use]
-    pub fn fails_for_empty_voter(&self) -> bool {
-        self.has_empty_voter && Self { has_empty_voter: false, ..self.clone() }.can_reach_earlier_quorums()
+        self.earlier.iter().all(|members| members.is_quorum(can_vote))
     }
 
     fn has_address_of_candidate(&self, sid: Sid) -> bool {
@@ -471,18 +419,11 @@ mod tests {
     }
 
     #[test]
-    fn half_of_the_earlier_voters_suffice_only_if_they_are_all_that_are_kept() {
-        let changed = |from: &[i64], to: &[i64]| {
-            let mut membership = Membership::settled(members(0, to));
-            membership.require(&[members(0, from)]);
-            membership
-        };
-        let halved = changed(&[1, 2, 3, 4, 5, 6], &[4, 5, 6]);
-        assert!(halved.can_reach_earlier_quorums() && is_quorum(&halved, &[4, 5, 6]) && !is_quorum(&halved, &[5, 6]));
-        assert!(!is_quorum(&changed(&[1, 2, 3, 4], &[1, 2, 3, 4, 5, 6, 7]), &[3, 4, 6, 7]), "1 and 2 may have gone on");
-        assert!(!changed(&[1, 2, 3, 4, 5], &[4, 5]).can_reach_earlier_quorums());
-        assert!(is_quorum(&changed(&[1, 2], &[2]), &[2]));
-        assert!(!changed(&[1, 2], &[2]).with_oracle(true).can_reach_earlier_quorums());
+    fn half_of_the_earlier_voters_are_no_quorum() {
+        let mut halved = Membership::settled(members(0, &[4, 5, 6]));
+        halved.require(&[members(0, &[1, 2, 3, 4, 5, 6])]);
+        assert!(!halved.can_reach_earlier_quorums() && !is_quorum(&halved, &[4, 5, 6]), "1 to 3 may have gone on");
+        assert!(is_quorum(&halved, &[1, 4, 5, 6]));
     }
 
     #[test]

@@ -13,6 +13,7 @@
 
 mod acks;
 mod auth_packet;
+mod committed_history;
 mod digest_message;
 mod election;
 mod ensemble;
@@ -35,6 +36,7 @@ mod short_sid;
 
 pub use acks::Acks;
 pub use auth_packet::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
+pub use committed_history::CommittedHistory;
 pub use digest_message::DigestMessage;
 pub use election::{CallRefusal, Election, ElectionConfig, ElectionLink, Fit, LinkStep, Support};
 pub use ensemble::{Ensemble, EnsembleError};

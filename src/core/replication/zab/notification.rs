@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes};
 
-use super::{Ensemble, PeerFeatures, StateSummary};
+use super::{CommittedHistory, Ensemble, PeerFeatures, StateSummary};
 use crate::wire::ids::{Sid, Zxid};
 use crate::wire::jute::{JuteError, JuteWrite, Parsed, fail, int, long};
 
@@ -124,9 +124,11 @@ pub struct Notification {
     pub second_config: Option<Bytes>,
     /// What the sender can do. A mark at the end shows 0.3.0 or later; earlier releases look like Apache.
     pub features: PeerFeatures,
+    /// What the sender knows to be committed. Only 0.7.0 and later tell it, after that mark.
+    pub committed: Option<CommittedHistory>,
 }
 
-/// Ends the notifications of zkd 0.3.0 and later. As a message of its own, it is a heartbeat on an election connection.
+/// Marks the notifications of zkd 0.3.0 and later. As a message of its own, it is a heartbeat on an election connection.
 pub const ELECTION_HEARTBEAT: &[u8; 4] = b"hbt2";
 
 /// The version with a configuration.
@@ -167,7 +169,10 @@ impl Notification {
         let (input, version) = if input.len() < 5 { (input, 0) } else { int(input)? };
         if version < NOTIFICATION_VERSION {
             let features = PeerFeatures::Apache;
-            return Ok((input, Self { state, vote, version, config: None, second_config: None, features }));
+            return Ok((
+                input,
+                Self { state, vote, version, config: None, second_config: None, features, committed: None },
+            ));
         }
         let (input, config) = text(whole, input)?;
         // More may follow from newer versions, and is ignored.
@@ -176,7 +181,8 @@ impl Notification {
             Err(_) => (input, None),
         };
         let features = if input.starts_with(ELECTION_HEARTBEAT) { PeerFeatures::V0_3 } else { PeerFeatures::Apache };
-        Ok((input, Self { state, vote, version, config: Some(config), second_config, features }))
+        let committed = input.strip_prefix(ELECTION_HEARTBEAT).and_then(CommittedHistory::decode);
+        Ok((input, Self { state, vote, version, config: Some(config), second_config, features, committed }))
     }
 
     /// Appends the message, with its length before it.
@@ -195,6 +201,9 @@ impl Notification {
             }
             if self.features.has_early_heartbeats() {
                 body.extend_from_slice(ELECTION_HEARTBEAT);
+                if let Some(committed) = &self.committed {
+                    committed.encode(&mut body);
+                }
             }
         } else if self.version > 0 {
             body.int(self.version);
@@ -308,6 +317,7 @@ mod tests {
     fn notifications_of_all_versions_are_read() {
         let config = Some(Bytes::from_static(b"version=0"));
         let today = Notification {
+            committed: None,
             state: PeerState::Leading,
             vote: vote(),
             version: 2,

@@ -95,6 +95,12 @@ impl PeerFeatures {
         self >= Self::V0_7
     }
 
+    /// Whether it understands HADDATA.
+    #[must_use]
+    pub fn tracks_voters_with_data(self) -> bool {
+        self >= Self::V0_7
+    }
+
     /// Whether it reads a txn above its own `jute.maxbuffer`.
     #[must_use]
     pub fn carries_any_txn(self) -> bool {

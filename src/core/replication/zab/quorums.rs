@@ -42,13 +42,12 @@ impl<'a> Quorums<'a> {
     }
 
     /// Whether these servers are a quorum of every configuration. The oracle substitutes for the other of the two active voters,
-    /// and for nobody in a configuration with other voters. Of an earlier configuration it is enough to meet every quorum.
+    /// and for nobody in a configuration with other voters.
     #[must_use]
     pub fn is_quorum(&self, is_in: impl Fn(Sid) -> bool + Copy) -> bool {
         let committed = self.membership.committed();
         let is_allowed = matches!(self.oracle, Oracle::Allows(sid) if is_in(sid));
         let suffices = |members: &Ensemble| members.is_quorum(is_in) || (is_allowed && members.same_quorums(committed));
-        let covers = |earlier: &Ensemble| suffices(earlier) || self.membership.meets_every_quorum(earlier, is_in);
-        suffices(committed) && self.proposed.is_none_or(suffices) && self.membership.earlier().iter().all(covers)
+        suffices(committed) && self.proposed.is_none_or(suffices) && self.membership.earlier().iter().all(suffices)
     }
 }

@@ -309,6 +309,7 @@ impl World {
                     Packet::Ping(_) | Packet::Pong { .. } | Packet::Heartbeat(_) | Packet::Confirmed(_)
                 )
                 && *packet != Packet::Unleased(Vec::new())
+                && !matches!(packet, Packet::HadData(_))
         {
             self.print(format!("{from} -> {to} {}", packet_text::packet(packet)));
         }

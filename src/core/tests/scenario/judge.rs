@@ -197,7 +197,7 @@ impl Judge {
         }
         if self.agreement.commits(&self.txns, &name, last) {
             self.durability.may_be_alone = self.alone.contains(&node).then_some(index(node));
-            self.durability.committed(&self.txns, &name, last, members, false);
+            self.durability.committed(&self.txns, &name, last, members);
         }
     }
 }

@@ -98,7 +98,11 @@ fn the_judge_fails_a_lost_write_and_a_loss_that_does_not_happen() {
     for (verdict, steps) in [
         ("[lost write]", format!("{written}; server 2; start 2 3")),
         ("[lost write]", format!("{written}; expect loss of 0x100000002; server 2; start 2 3")),
-        ("[lost write]", "servers 1:0x100000003 2:0x100000002 3:0x100000003; set alone; start 2".to_owned()),
+        (
+            "[lost write]",
+            "servers 1:0x100000003 2:0x100000002 3:0x100000003; set alone; start 2; accept the loss on 2; start 2"
+                .to_owned(),
+        ),
         // Two txns are committed under one zxid.
         ("[lost write]", "servers 1:0 2:0; set alone; start 1 2; A connects to 1; B connects to 2".to_owned()),
         ("[no loss]", format!("{written}; expect loss of 0x100000002-0x100000003; start 2 3")),

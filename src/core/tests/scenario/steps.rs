@@ -24,7 +24,8 @@
 //! scrub N · set selfRepair false       N checks its files, and replaces what is damaged · members do not repair themselves
 //! alter /a of N                         the data of a znode change in N's memory
 //! metric tree_digest_differs of N       print one of the gauges of repairs
-//! suspect tree of N · accept tree of N          an earlier start of N has failed its digests · the operator answers
+//! suspect tree of N [by zkd]           an earlier start of N has failed its digests, which Apache or zkd had written
+//! accept the loss on N                  the operator runs the last command that N has named for that; a restart has to follow
 //! lose log.100000005 of N · lose logs of N       one log file · all files in dataLogDir are removed
 //! lose text files of N                  only Apache's files are left, as after a migration or in a copy
 //! record epoch 3 after 0x… on N         N's ensembleRecord has an epoch that was never established
@@ -65,9 +66,12 @@
 //! ```
 
 use zkd_core::config::ServerSpec;
+use zkd_core::database::storage::repair::Suspicion;
 use zkd_core::database::storage::{Dir, Disk};
 use zkd_core::files::committed_zxid::write_committed;
 use zkd_core::files::suspect_tree;
+
+use crate::support::consent::follow_step;
 use zkd_core::replication::peer::{Input, OracleAnswer};
 use zkd_core::replication::zab::{Ensemble, EnsembleRecord, EpochStart, Membership};
 use zkd_core::time::{Instant, Millis};
@@ -147,7 +151,7 @@ impl World {
                         self.judge_initial_files(server);
                     }
                     if let Err(reason) = self.start(server) {
-                        self.print(format!("{server} does not start: {reason}"));
+                        self.print(format!("{server} does not start: {}", crate::warnings::named(&reason)));
                     }
                 }
             }
@@ -221,12 +225,13 @@ impl World {
                 members.propose(entries(zxid(version).0, servers)?);
                 self.servers.entry(node(id)?).or_default().members = Some(members);
             }
-            ["suspect", "tree", "of", id] => {
-                suspect_tree::follow(&*self.disk(node(id)?), true).map_err(|error| error.to_string())?;
+            ["suspect", "tree", "of", id, ref writer @ ..] => {
+                let suspicion = Suspicion { since: Zxid::ZERO, is_certain: !writer.is_empty() };
+                suspect_tree::record(&*self.disk(node(id)?), Some(suspicion)).map_err(|error| error.to_string())?;
             }
-            ["accept", "tree", "of", id] => {
-                self.process(node(id)?).peer.accept_tree();
-                suspect_tree::follow(&*self.disk(node(id)?), false).map_err(|error| error.to_string())?;
+            ["accept", "the", "loss", "on", id] => {
+                let name = self.named_losses.get(&node(id)?).ok_or("it has named no loss")?;
+                follow_step(&self.disk(node(id)?), &format!("`echo {name} > initialize`"));
             }
             ["initialize", id] => {
                 let disk = self.disk(node(id)?);

@@ -21,7 +21,7 @@ static WORDINGS: LazyLock<Vec<(String, Regex)>> = LazyLock::new(|| {
         let pattern = regex_lite::escape(wording.as_str().expect("a text"));
         let pattern = pattern.replace(r"\{\}", r"(\w+)").replace(r"\{\.\.\}", "(.+?)");
         // Without the punctuation, a longer wording would still match.
-        (name, Regex::new(&format!("(^|[:.] |> ){pattern}($|[:,]| at | [A-Z<])")).expect("a pattern"))
+        (name, Regex::new(&format!("(^|[:.] |> ){pattern}($|[:,.]| at | [A-Z<])")).expect("a pattern"))
     };
     table.into_iter().map(compile).collect()
 });

@@ -70,6 +70,8 @@ pub(crate) struct World {
     pub(crate) pings: bool,
     began_ms: u64,
     seen: Vec<String>,
+    /// The last loss that each server has named.
+    pub(crate) named_losses: BTreeMap<Node, String>,
 }
 
 impl World {
@@ -95,6 +97,11 @@ impl World {
     /// Adds a line to the output.
     pub(crate) fn print(&mut self, line: impl Into<String>) {
         let line = line.into();
+        if let Some((_, rest)) = line.split_once("<HowToAccept ")
+            && let Some(node) = line.split([' ', ':']).next().and_then(|word| word.parse().ok())
+        {
+            self.named_losses.insert(node, format!("loss-{}", &rest[..8]));
+        }
         let time = if self.times { format!("{:>5} ms  ", self.now_ms - self.began_ms) } else { String::new() };
         self.seen.push(time + &line);
     }

@@ -26,14 +26,14 @@ enum Loss {
 }
 
 impl World {
-    /// A server without a vote may have accepted the epoch of one that never came to lead. A leader does not step down for it, as
-    /// in Apache, so it cannot follow. Its log tells the operator to resynchronise it.
-    pub(crate) fn resynchronise_servers_without_a_vote(&mut self) {
+    /// A server may have accepted the epoch of one that never came to lead. A leader does not step down for one that is no member,
+    /// so that cannot follow. Its log tells the operator to resynchronise it.
+    pub(crate) fn resynchronise_strangers_with_a_later_epoch(&mut self) {
         let Some((epoch, leader)) = self.invariants.leaders.newest() else { return };
         // With `leaderServes=no`, a leader never serves.
         let is_leading = self.invariants.role_status[leader].epoch == epoch;
         for node in 0..self.servers.len() {
-            if self.servers[leader].members.is_voter(sid(node)) || self.servers[node].process.is_none() {
+            if self.servers[leader].members.server(sid(node)).is_some() || self.servers[node].process.is_none() {
                 continue;
             }
             let accepted = read_epoch(&*self.servers[node].disk, EpochFile::Accepted).ok().flatten();

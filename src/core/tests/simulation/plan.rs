@@ -219,15 +219,15 @@ impl Plan {
             (_, true) => 1,
             (_, _) => *pick(random, &[3, 3, 3, 3, 3, 4, 5, 5, 5, 7]),
         };
-        // How many voters a change of the static configuration removes, and how many it adds. One that removes a majority can need
+        // How many voters a change of the static configuration removes, and how many it adds. One that removes half of them can need
         // an operator, so it is left to the run of `moves` and to the search.
-        let half = voters / 2;
+        let minority = (voters - 1) / 2;
         let change = match random.u32(0..6) {
             _ if reconfigures || has_oracle => None,
             _ if begins_standalone => Some((0, *pick(random, &[1, 2, 2, 4]))),
             0 => Some((0, random.usize(1..=4))),
-            1 => Some((random.usize(1..voters).min(half), 0)),
-            2 => Some((random.usize(1..voters).min(half), random.usize(1..=2))),
+            1 => Some((random.usize(1..voters).min(minority), 0)),
+            2 => Some((random.usize(1..voters).min(minority), random.usize(1..=2))),
             _ => None,
         };
         let observers = if begins_standalone { 0 } else { *pick(random, &[0, 0, 0, 1, 1, 2]) };

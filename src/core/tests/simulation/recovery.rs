@@ -32,7 +32,8 @@ impl World {
                 }
             }
             Phase::Calm => {
-                self.resynchronise_servers_without_a_vote();
+                self.resynchronise_strangers_with_a_later_epoch();
+                self.accept_withheld_trees();
                 self.check_rejoining();
                 if self.is_healed() {
                     self.stop_clients();

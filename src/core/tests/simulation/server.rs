@@ -112,7 +112,7 @@ pub(crate) enum Death {
 
 impl Server {
     pub(crate) fn new(node: usize, plan: &Plan) -> Self {
-        let members = Membership::settled(plan.members_of(node)).with_oracle(plan.has_oracle);
+        let members = Membership::settled(plan.members_of(node));
         let waits_for_data = plan.spares_wait_for_data() && node >= plan.voters + plan.observers;
         Self {
             node,
@@ -210,7 +210,7 @@ impl World {
         }
         storage.database.write().set_metrics(&self.servers[node].metrics);
         assert!(
-            !repair.is_tree_suspect || self.wrong_tree.is_planted,
+            repair.suspicion.is_none() || self.wrong_tree.is_planted,
             "[repair] {} takes its sound tree for a suspect one",
             self.name(node)
         );

@@ -149,6 +149,14 @@ impl World {
                 configurations.retain(|members| !members.same_quorums(old));
             }
         }
+        // A voter that has forgotten its data cannot stand in for the ones that are down.
+        let may_hide_writes = |members: &Ensemble| {
+            let has_forgotten = |sid| self.recovering == Some(node_of(sid));
+            !members.voters().all(votes) && members.is_quorum(|sid| !votes(sid) || has_forgotten(sid))
+        };
+        if self.recovering.is_some() && configurations.iter().any(may_hide_writes) {
+            return false;
+        }
         has_data && !survivors.is_empty() && configurations.iter().all(|members| self.is_quorum(members, votes))
     }
 
@@ -223,11 +231,7 @@ impl World {
     }
 }
 
-/// Whether the voters that `old` and `new` have in common hold every write that `old` has acknowledged. That was on more than half
-/// of its voters, so half of them suffice. zkd promises this only if no other common voter is missing.
+/// Whether the voters that `old` and `new` have in common hold every write that `old` has acknowledged.
 fn has_all_writes(old: &Ensemble, new: &Ensemble, votes: impl Fn(Sid) -> bool) -> bool {
-    let kept: Vec<_> = old.voters().filter(|sid| new.is_voter(*sid)).collect();
-    let present = kept.iter().filter(|sid| votes(**sid)).count();
-    let voters = old.voters().count();
-    2 * present > voters || 2 * present == voters && present == kept.len()
+    2 * old.voters().filter(|sid| new.is_voter(*sid) && votes(*sid)).count() > old.voters().count()
 }

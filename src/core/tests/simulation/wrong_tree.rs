@@ -4,7 +4,7 @@
 //! The fault changes the data of `/zookeeper`, which is in the digest and which no client reads.
 
 use zkd_core::database::pipeline::Database;
-use zkd_core::database::storage::Dir;
+use zkd_core::database::storage::consent::Consent;
 use zkd_core::database::storage::repair::RepairStep;
 use zkd_core::files::suspect_tree;
 use zkd_core::replication::peer::Output;
@@ -13,7 +13,10 @@ use zkd_core::wire::proto::OpCode;
 use zkd_core::wire::txn::{LogEntry, SetDataTxn, Txn, TxnHeader};
 
 use super::bit_rot::Rot;
+use super::plan::sid;
 use super::schedule::{Us, ms};
+use super::server::Death;
+use super::support::consent::follow_step;
 use super::support::executor::OutputExecutor;
 use super::world::World;
 
@@ -32,6 +35,8 @@ pub(crate) struct WrongTree {
     /// Since when the alarms have not fitted the trees at the end of the run.
     misreported_since: Option<Us>,
     has_operator_accepted: bool,
+    /// Since when a member has taken no clients because of its tree, at the end of the run.
+    withheld_since: Option<Us>,
 }
 
 pub(crate) fn is_wrong(database: &Database) -> bool {
@@ -76,11 +81,8 @@ impl World {
             }
         }
         let disk = self.disk(node);
-        if let Some(peer) = self.process(node).program.zkd_mut()
-            && suspect_tree::follow(&*disk, peer.is_tree_suspect()).unwrap_or(false)
-        {
-            peer.accept_tree();
-            self.plan_step(node);
+        if let Some(peer) = self.process(node).program.zkd() {
+            let _tried_again = suspect_tree::record(&*disk, peer.suspicion());
         }
         self.survives(node);
     }
@@ -122,6 +124,29 @@ impl World {
         process.is_some_and(|process| process.metrics.repair.gauges().contains(&(gauge, 1)))
     }
 
+    /// The operator accepts the tree on each member that withholds it, once the members have had the time to compare their trees.
+    pub(crate) fn accept_withheld_trees(&mut self) {
+        let withholds = |world: &Self, node: usize| {
+            let reason =
+                world.servers[node].process.as_ref().and(world.invariants.role_status[node].no_service.clone());
+            reason.filter(|reason| reason.contains("its tree has failed its digest check"))
+        };
+        let Some((node, refusal)) = (0..self.servers.len()).find_map(|node| Some((node, withholds(self, node)?)))
+        else {
+            self.wrong_tree.withheld_since = None;
+            return;
+        };
+        let since = *self.wrong_tree.withheld_since.get_or_insert(self.now);
+        if self.now > since + ms(SETTLING_MS + 4 * self.plan.tick_ms) {
+            assert!(
+                self.wrong_tree.has_led || self.has_wrong_tree(node),
+                "[wrong tree] {} withholds a right tree",
+                self.name(node)
+            );
+            self.accept_tree_of(node, &refusal);
+        }
+    }
+
     /// The operator accepts the tree on the leader, and on the observers that the leader may not compare.
     fn accept_tree(&mut self) {
         self.wrong_tree.has_operator_accepted = true;
@@ -129,12 +154,19 @@ impl World {
         let leader = self.invariants.leaders.newest().map(|(_, leader)| leader);
         for node in 0..self.servers.len() {
             let may_have_master = node >= self.plan.voters && self.plan.observer_masters;
-            if Some(node) != leader && !may_have_master {
-                continue;
+            let suspicion = self.servers[node].process.as_ref().and_then(|process| process.program.zkd()?.suspicion());
+            if let Some(suspicion) = suspicion.filter(|_| Some(node) == leader || may_have_master) {
+                // This step is only in the server's log.
+                let consent = Consent::read(&*self.disk(node), "initialize".to_owned(), Some(sid(node)));
+                self.accept_tree_of(node, &consent.expect("a disk that works").step_for(&suspicion.loss()));
             }
-            self.trace(|world| format!("the operator accepts the tree of {}", world.name(node)));
-            self.disk(node).create(Dir::Snapshots, suspect_tree::ACCEPT_FILE).expect("a disk that works");
-            self.plan_step(node);
         }
+    }
+
+    fn accept_tree_of(&mut self, node: usize, refusal: &str) {
+        self.trace(|world| format!("the operator accepts the tree of {}", world.name(node)));
+        self.die(node, Death::Kill);
+        follow_step(&self.disk(node), refusal);
+        self.phase_since = self.now;
     }
 }

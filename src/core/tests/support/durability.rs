@@ -132,25 +132,16 @@ impl<End: Copy + Default + Ord + Debug + Display> Durability<End> {
         self.replaced[node] = None;
     }
 
-    /// Checks that a quorum of the voters has flushed a committed txn, in each configuration that counts. Once files were set back, a
-    /// leader's may keep only half of those voters.
-    pub(crate) fn committed(
-        &self,
-        lineage: &impl Histories<End>,
-        name: &str,
-        zxid: End,
-        members: &[Ensemble],
-        may_be_half: bool,
-    ) {
+    /// Checks that a quorum of the voters has flushed a committed txn, in each configuration that counts.
+    pub(crate) fn committed(&self, lineage: &impl Histories<End>, name: &str, zxid: End, members: &[Ensemble]) {
         if self.may_be_alone.is_some_and(|node| lineage.holds(self.durable[node], zxid)) {
             return;
         }
         for members in members {
             let has_it =
                 |Sid(id)| [&self.durable, &self.lost].iter().any(|of| lineage.holds(of[id as usize - 1], zxid));
-            let is_in_every_quorum = !members.is_quorum(|sid| !has_it(sid));
             assert!(
-                members.is_quorum(has_it) || may_be_half && is_in_every_quorum,
+                members.is_quorum(has_it),
                 "[durability] {name} commits {zxid}, which no quorum of {} has flushed: {:?}",
                 members.text().replace('\n', " "),
                 self.durable

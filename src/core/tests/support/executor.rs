@@ -97,6 +97,7 @@ pub(crate) trait OutputExecutor: Environment {
             }
             Output::DiscardAbove(_)
             | Output::Repair(_)
+            | Output::RecordLoss(_)
             | Output::WriteEpoch(..)
             | Output::WriteEnsembleRecord(_)
             | Output::Truncate(_)

@@ -6,6 +6,7 @@
 
 pub(crate) mod agreement;
 pub(crate) mod client_port;
+pub(crate) mod consent;
 pub(crate) mod disk;
 pub(crate) mod durability;
 pub(crate) mod environment;

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use tracing::subscriber::NoSubscriber;
 use zkd_core::database::pipeline::{Database, SharedDatabase};
 use zkd_core::database::storage::last_logged::remove_last_logged;
 use zkd_core::database::storage::{Dir, Disk};
@@ -14,6 +15,7 @@ use zkd_core::replication::peer::{Output, PeerConfig, RecoveredState, RepairStat
 use zkd_core::replication::zab::EnsembleRecord;
 use zkd_core::time::{Instant, Now, WallTime};
 
+use super::consent::follow_step;
 use super::disk::SimDisk;
 use super::log_writer::{LogFiles, LogWriter};
 
@@ -82,11 +84,23 @@ impl Storage {
     }
 }
 
-/// Starts a standalone server with the default settings, on a copy of a disk.
+/// Starts a standalone server with the default settings, on a copy of a disk. It may be a member's.
 pub(crate) fn try_start(disk: &SimDisk) -> Result<Storage, String> {
     let config = FilesConfig::new(&Arc::default(), None, Arc::default(), 0);
     let now = Now { instant: Instant::ORIGIN, wall: WallTime::UNIX_EPOCH };
-    Ok(Storage::start(&Rc::new(disk.copy()), config, LogFiles::Exact, now)?.0)
+    let disk = Rc::new(disk.copy());
+    let start = || {
+        // What it logs is no output of the server under test.
+        let _silence = tracing::subscriber::set_default(NoSubscriber::new());
+        Storage::start(&disk, config.clone(), LogFiles::Exact, now).map(|(storage, ..)| storage)
+    };
+    match start() {
+        Err(refusal) if refusal.contains("makes this server standalone") => {
+            follow_step(&disk, &refusal);
+            start()
+        }
+        started => started,
+    }
 }
 
 /// A database as it is written to snapshot files and sent to learners.

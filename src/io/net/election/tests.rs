@@ -51,6 +51,7 @@ async fn open(me: i64, members: &Membership) -> (ElectionPort, UnboundedReceiver
 fn vote_of(round: i64) -> Notification {
     let vote = Vote { leader: 2, zxid: Zxid::ZERO, round, epoch: 1 };
     Notification {
+        committed: None,
         state: PeerState::Following,
         vote,
         version: 0,

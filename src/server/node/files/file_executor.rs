@@ -62,15 +62,17 @@ impl FileExecutor {
     fn change_files(&mut self, output: &Output) -> Result<(), FileError> {
         let SnapshotTask { files, pulse, .. } = &self.snapshots;
         let change = || files.carry_out(output, self.clock.now().wall);
-        let Done { input, is_last_logged_due } = if let Some(name) = kept_file_of(output) {
-            let wait = SpaceWait { pulse, event_loop: &self.event_loop, what: name, may_fit: &|| true };
+        let kept_file = kept_file_of(output);
+        let what = kept_file.unwrap_or("a copy of what it gives up");
+        let wait = SpaceWait { pulse, event_loop: &self.event_loop, what, may_fit: &|| kept_file.is_some() };
+        let Done { input, is_last_logged_due } = if let Some(name) = kept_file {
             wait.repeat(|| self.kept.while_writing(files.disk.snapshot_dir(), name, change))?
         } else if changes_log(output) {
-            let mut change = || self.log.while_stopped(change);
+            let mut change = || self.log.while_stopped(|| wait.repeat(change));
             let loads_database = matches!(output, Output::Truncate(_) | Output::Reload(_));
             if loads_database { pulse.while_loading(change)? } else { change()? }
         } else {
-            change()?
+            wait.repeat(change)?
         };
         if is_last_logged_due {
             write_last_logged_soon(files);

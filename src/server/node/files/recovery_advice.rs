@@ -4,11 +4,10 @@ use std::path::{Path, PathBuf};
 
 use zkd_core::database::storage::recovery::RecoveryError;
 use zkd_core::database::storage::txn_log::{LogError, LogFault};
-use zkd_core::shell_word::quoted;
 
 use crate::node::config::settings::ServerSettings;
 
-/// Returns the advice that completes the message of `error`. A member of an ensemble can copy all data from the others; a
+/// Returns the remedy without a loss that completes the message of `error`. A member of an ensemble can copy all data from the others; a
 /// standalone server has only its own files and their backups.
 #[must_use]
 pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> String {
@@ -18,12 +17,12 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
         Advisor { data: absolute(&settings.config.data_dir), logs: absolute(settings.config.log_dir()), is_member };
     match error {
         RecoveryError::Io(_) => "check that the server has permission to read and write there".to_owned(),
-        RecoveryError::Log(LogError { file, offset, fault }) => match fault {
+        RecoveryError::Log(LogError { fault, .. }) => match fault {
             LogFault::Io(_) => {
                 "check that the server has permission to read the file and that the disk is healthy".to_owned()
             }
             LogFault::Gap { .. } => {
-                format!("a log file or a snapshot was lost: {}", advisor.for_damaged_log(file, *offset))
+                format!("a log file or a snapshot was lost: {}", advisor.for_damaged_log())
             }
             LogFault::Header { .. }
             | LogFault::Length { .. }
@@ -32,26 +31,26 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
             | LogFault::Incomplete
             | LogFault::Hole
             | LogFault::Record(_)
-            | LogFault::Order { .. } => advisor.for_damaged_log(file, *offset),
+            | LogFault::Order { .. } => advisor.for_damaged_log(),
         },
-        RecoveryError::Apply { file, offset, .. } => advisor.for_damaged_log(file, *offset),
+        RecoveryError::Apply { .. } => advisor.for_damaged_log(),
         RecoveryError::NoDatabase => format!(
             "check that the right volume is mounted at {}. To begin with an empty database, create an empty file {} and start again",
             advisor.data.display(),
             advisor.initialize_file()
         ),
-        RecoveryError::RepairUnfinished => format!(
-            "add the server.N entries again, so that a leader can send the database; or restore the files from a backup, and \
-             create an empty file {}",
-            advisor.initialize_file()
+        RecoveryError::NoRoom { .. } => format!(
+            "they may be the only copy of some writes, so move {} to a safe place, and start again",
+            advisor.logs.join("version-2/discarded.*").display()
         ),
+        RecoveryError::RepairUnfinished => {
+            "add the server.N entries again, so that a leader can send the database, or restore a backup".to_owned()
+        }
         RecoveryError::Missing(_) => format!(
             "check that the right directories are mounted, and that dataDir and dataLogDir point to them: they are set to \
-             {} and {}; or restore the missing files from a backup. To continue and lose these transactions permanently, \
-             create an empty file {} and start again",
+             {} and {}; or restore the missing files from a backup",
             advisor.data.display(),
-            advisor.logs.display(),
-            advisor.initialize_file()
+            advisor.logs.display()
         ),
         RecoveryError::LogWithoutSnapshot { .. } => format!(
             "if you have just upgraded from ZooKeeper 3.4, start once with zookeeper.snapshot.trust.empty=true; otherwise {}",
@@ -61,7 +60,8 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
             advisor.copy_from_leader()
         }
         RecoveryError::LostWithSnapshot { .. } | RecoveryError::NoGoodSnapshot { .. } => {
-            "restore a snapshot from a backup: a standalone server has no other copy of its data".to_owned()
+            "restore a snapshot from a backup: a standalone server has no other copy of its data, and would begin empty"
+                .to_owned()
         }
     }
 }
@@ -93,20 +93,12 @@ impl Advisor {
         )
     }
 
-    /// Advice for a log file that is damaged at `offset`, or that lacks txns before it.
-    fn for_damaged_log(&self, file: &str, offset: u64) -> String {
+    /// Advice for a log file that is damaged, or that lacks txns.
+    fn for_damaged_log(&self) -> String {
         if self.is_member {
             return self.copy_from_leader();
         }
-        let dir = self.logs.join("version-2");
-        format!(
-            "restore the file from a backup: a standalone server has no other copy of its data. To continue without this \
-             transaction and everything after it, keep a copy of {}, run `truncate -s {offset} {}`, move all newer log.* \
-             away, create an empty file {}, and start again",
-            dir.display(),
-            quoted(&dir.join(file).to_string_lossy()),
-            self.initialize_file()
-        )
+        "restore the file from a backup: a standalone server has no other copy of this transaction and of all later ones".to_owned()
     }
 }
 
@@ -152,10 +144,5 @@ mod tests {
                 "{alone}"
             );
         }
-        let advice = recovery_advice(&RecoveryError::Log(damaged()), &alone);
-        assert!(
-            advice.contains("`truncate -s 77 /logs/version-2/log.5`") && advice.contains("/data/initialize"),
-            "{advice}"
-        );
     }
 }

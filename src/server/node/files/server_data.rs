@@ -55,7 +55,12 @@ impl ServerData {
         let started = RealFiles::start(disk, settings.files_config(hash_seed), now.wall, after_snapshot);
         let Started { files, state, repair, damaged_files } = started.map_err(|error| match error {
             StartError::Unfinished(error) => OpenError::Unfinished(error).into(),
-            StartError::Recovery(error) => ServerError::Recovery { advice: recovery_advice(&error, settings), error },
+            StartError::Recovery { error, step } => {
+                let advice =
+                    std::iter::once(recovery_advice(&error, settings)).chain(step).collect::<Vec<_>>().join(". ");
+                ServerError::Recovery { advice, error }
+            }
+            StartError::Refused(reason) => ServerError::Refused(reason),
             StartError::Epochs(error) => error.into(),
             StartError::Io(error) => ServerError::Snapshot(error),
         })?;

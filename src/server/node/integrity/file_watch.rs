@@ -171,14 +171,10 @@ impl FileWatcher {
         }
     }
 
-    /// Takes the operator's answer to a tree that has failed its digests.
+    /// Keeps the file of a suspect tree for as long as the peer suspects it.
     fn follow_suspect_tree(&self) -> io::Result<()> {
-        let Some(is_suspect) = self.event_loop.inspect(|peer| peer.is_tree_suspect()) else { return Ok(()) };
-        if suspect_tree::follow(&*self.files.disk, is_suspect)? {
-            self.event_loop.inspect(QuorumPeer::accept_tree);
-            tracing::info!("an operator has accepted the tree that had failed its digest check");
-        }
-        Ok(())
+        let Some(suspicion) = self.event_loop.inspect(|peer| peer.suspicion()) else { return Ok(()) };
+        suspect_tree::record(&*self.files.disk, suspicion)
     }
 
     /// Whether the peer stores its txns on disk. Otherwise no log is needed.

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tracing::error;
 
 use crate::database::pipeline::TreeVerdict;
-use crate::database::storage::repair::RepairStep;
+use crate::database::storage::repair::{RepairStep, Suspicion};
 use crate::replication::peer::Output;
 use crate::replication::peer::leave::Outcome;
 use crate::replication::peer::state::{PeerState, TreeTrust, Upstream};
@@ -68,9 +68,10 @@ pub(super) fn digest_message(peer: &mut PeerState, now: Now, message: DigestMess
             Ok(())
         }
         DigestMessage::Outvoted(zxid) => peer.tree_is_outvoted(now, zxid),
-        DigestMessage::Suspect(zxid) => {
+        DigestMessage::Suspect(zxid) | DigestMessage::Withheld(zxid) => {
             error!(%zxid, "the tree that the leader has just sent failed its digest check when that leader started");
-            peer.set_tree_suspect(true);
+            let is_certain = matches!(message, DigestMessage::Withheld(_));
+            peer.set_suspicion(Some(Suspicion { since: zxid, is_certain }));
             peer.outbox.after_log(Output::Repair(RepairStep::KeepReplaced));
             Ok(())
         }

@@ -76,6 +76,8 @@ pub(super) struct Learner {
     early_bytes: usize,
     /// What this server has connected again to ask for, because it could not accept what the leader sent.
     asked: Option<RequestedSync>,
+    /// Whether the leader has told which voters have had data. Apache and earlier releases do not.
+    knows_voters_with_data: bool,
 }
 
 /// The heartbeats with which a learner tells its leader that it is still synchronising.
@@ -189,6 +191,7 @@ impl Learner {
             inbox: VecDeque::new(),
             early_bytes: 0,
             asked: None,
+            knows_voters_with_data: false,
         }
     }
 
@@ -397,6 +400,7 @@ impl Learner {
                     )));
                 }
                 LeaderMessage::Packet(Packet::Unleased(times)) => self.take_unleased(peer, now, times),
+                LeaderMessage::Packet(Packet::HadData(voters)) => self.take_voters_with_data(peer, voters),
                 LeaderMessage::Database(load) => self.take_database(peer, now, *load)?,
                 LeaderMessage::Packet(packet) => match &mut self.phase {
                     LearnerPhase::Serving(_) => self.serve_packet(peer, now, packet, &mut received)?,
@@ -423,6 +427,16 @@ impl Learner {
         }
     }
 
+    /// HADDATA: the voters that have had data (rule L1 of docs/internals/replication.md). This server may know of more.
+    fn take_voters_with_data(&mut self, peer: &mut PeerState, voters: Vec<(Sid, Zxid)>) {
+        self.knows_voters_with_data = true;
+        peer.losses.voters_with_data.extend(voters);
+        // Before UPTODATE, the list is saved with the rest of `ensembleRecord`.
+        if self.serving().is_some() {
+            peer.update_record();
+        }
+    }
+
     /// LEADERINFO: the leader tells its epoch, and what it can do.
     fn leader_info(&mut self, peer: &mut PeerState, now: Now, epoch: LeaderEpoch, features: PeerFeatures) -> Outcome {
         if peer.has_diverged_from(epoch.history.as_ref()) {
@@ -436,6 +450,7 @@ impl Learner {
             peer.provenance.unleased = None;
         }
         peer.database.write().set_leader_knows_clickhouse(features.knows_clickhouse());
+        peer.database.write().set_zkd_digests_after(features.is_zkd().then(|| epoch.zxid()));
         self.accept_epoch(peer, epoch)
     }
 

@@ -244,6 +244,7 @@ impl Learner {
         if peer.doubts_origin(epoch.history.as_ref()) {
             return self.ask_for_snapshot(peer, now, UNKNOWN_ORIGIN);
         }
+        peer.keep_txns_in_doubt(zxid, epoch.history.as_ref());
         let synchronisation = Synchronisation::begin(std::mem::take(epoch), zxid);
         synchronisation.record_leader(peer);
         self.phase = LearnerPhase::Truncating(synchronisation);
@@ -294,6 +295,11 @@ impl Learner {
         if peer.has_diverged_from_snapshot(&load, epochs) {
             let leader = synchronisation.epoch.leader_kind();
             return self.diverged(peer, leader);
+        }
+        let last = peer.last_in_files();
+        let is_tail_missing = load.last_zxid() < last || epochs.is_some_and(|leader| leader.went_on_without(last));
+        if is_tail_missing {
+            peer.keep_txns_in_doubt(peer.provenance.known_committed, epochs);
         }
         peer.set_damaged_files_aside();
         peer.provenance.is_tree_copied = true;
@@ -393,6 +399,11 @@ impl Learner {
             Some(members) => vec![members],
             None => peer.provenance.record.configurations.clone(),
         };
+        if !self.knows_voters_with_data {
+            let voters = configurations.iter().chain([peer.members()]).flat_map(Ensemble::voters);
+            peer.assume_data_at(voters.collect());
+        }
+        peer.losses.settle();
         peer.write_record(epochs, configurations);
         peer.publish_members(now);
         let mut serving = Serving::begin(peer, now, epoch.number, self);

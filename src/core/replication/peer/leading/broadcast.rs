@@ -159,6 +159,7 @@ impl Leader {
             }
             self.digest_polls.request();
             self.update_unleased(peer, now);
+            self.update_voters_with_data(peer);
             self.report_status(peer);
             return Ok(());
         }

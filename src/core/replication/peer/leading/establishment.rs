@@ -2,7 +2,7 @@
 //!
 //! The leader's own disk works at the same time as those of its followers, and is part of a quorum only when it has finished.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tracing::debug;
 
@@ -12,13 +12,10 @@ use crate::database::storage::epochs::EpochFile;
 use crate::replication::peer::Output;
 use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage, too_new};
 use crate::replication::peer::leave::{Leave, Outcome};
-use crate::replication::peer::state::PeerState;
+use crate::replication::peer::state::{MissingWrites, PeerState};
 use crate::replication::zab::{EpochHistory, EpochStart, LearnerInfo, Packet, PeerFeatures, StateSummary};
 use crate::time::{Instant, Now};
 use crate::wire::ids::{Epoch, LinkId, Sid, Zxid};
-
-/// A learner may connect anew to ask for another proof of the history, and then for a snapshot.
-const INNOCENT_HANG_UPS: u32 = 2;
 
 /// Until a quorum has reported its accepted epochs.
 #[derive(Debug)]
@@ -76,7 +73,7 @@ pub(super) struct Establishment {
 #[derive(Debug)]
 enum EstablishmentStep {
     /// Until a quorum has accepted the epoch, and no server of that quorum has a newer history than this leader.
-    Comparing { compared: BTreeSet<Sid> },
+    Comparing { compared: BTreeMap<Sid, StateSummary> },
     /// Until a quorum has this leader's history.
     Synchronising { synced: BTreeSet<Sid> },
 }
@@ -122,7 +119,7 @@ impl Leader {
             self.try_agree(peer, now);
             return Ok(());
         }
-        if voter && self.phase.epoch().is_some_and(|epoch| info.epoch > epoch.number) {
+        if self.is_member(peer, link) && self.phase.epoch().is_some_and(|epoch| info.epoch > epoch.number) {
             // It has accepted the epoch of a server that never came to lead, and cannot follow an older one. A new election
             // finds an epoch above that.
             peer.promised = info.epoch;
@@ -150,8 +147,9 @@ impl Leader {
         peer.unused_epoch = Some(number);
         peer.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
         let own = peer.own_history().reported();
+        self.renew_entry_if_due(peer, peer.me(), own);
         let until = now.instant + peer.init_limit();
-        let step = EstablishmentStep::Comparing { compared: BTreeSet::new() };
+        let step = EstablishmentStep::Comparing { compared: BTreeMap::new() };
         self.phase = LeaderPhase::Establishment(Establishment { epoch, own, until, step });
         let introduced = self.learners.values().filter(|learner| learner.stage == LearnerStage::Introduced);
         for link in introduced.map(|learner| learner.link).collect::<Vec<_>>() {
@@ -182,7 +180,7 @@ impl Leader {
         establishment.extend(peer, now);
         match (file, &mut establishment.step) {
             (EpochFile::Accepted, EstablishmentStep::Comparing { compared }) => {
-                compared.insert(peer.me());
+                compared.insert(peer.me(), establishment.own);
                 self.try_join(peer, now);
                 Ok(())
             }
@@ -196,9 +194,11 @@ impl Leader {
     pub(super) fn epoch_accepted(&mut self, peer: &mut PeerState, now: Now, link: LinkId, history: StateSummary) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.stage = LearnerStage::Unsynced(history.zxid);
-        learner.came_with = history.zxid;
+        learner.came_with = Some(history);
+        let follower = learner.follower();
         if let Some(sid) = learner.sid {
             self.unleased.connected(sid);
+            self.renew_entry_if_due(peer, sid, history);
         }
         let LeaderPhase::Establishment(Establishment { own, step: EstablishmentStep::Comparing { compared }, .. }) =
             &mut self.phase
@@ -208,11 +208,8 @@ impl Leader {
         };
         // A learner that had accepted this epoch before sends the epoch -1, which is not valid.
         let is_covered = history.is_valid() && history <= *own;
-        if is_covered && let Some(follower) = learner.follower() {
-            compared.insert(follower);
-            if history == StateSummary::EMPTY {
-                peer.note_empty_follower(follower);
-            }
+        if is_covered && let Some(follower) = follower {
+            compared.insert(follower, history);
         }
         self.try_join(peer, now);
     }
@@ -224,14 +221,17 @@ impl Leader {
         else {
             return false;
         };
-        learner.stage > LearnerStage::EpochSent && !learner.sid.is_some_and(|sid| compared.contains(&sid))
+        learner.stage > LearnerStage::EpochSent && !learner.sid.is_some_and(|sid| compared.contains_key(&sid))
     }
 
     /// Once a quorum has accepted the epoch, begins to join it and to synchronise the learners.
     pub(super) fn try_join(&mut self, peer: &mut PeerState, now: Now) {
+        if self.missing_writes(peer).is_some_and(|missing| !peer.accept(&missing.loss)) {
+            return;
+        }
         let LeaderPhase::Establishment(establishment) = &mut self.phase else { return };
         if let EstablishmentStep::Comparing { compared } = &establishment.step
-            && peer.quorums().is_quorum(|sid| compared.contains(&sid))
+            && peer.quorums().is_quorum(|sid| compared.contains_key(&sid))
         {
             establishment.step = EstablishmentStep::Synchronising { synced: BTreeSet::new() };
             establishment.epoch.joined_at = now.instant;
@@ -247,38 +247,39 @@ impl Leader {
         }
     }
 
-    /// Counts it if a learner that has its own limit on txns has hung up before the epoch was established.
+    /// The writes for which this leader waits although a quorum has accepted its epoch (rules L1 and L2).
+    fn missing_writes(&self, peer: &PeerState) -> Option<MissingWrites> {
+        let LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Comparing { compared }, .. }) =
+            &self.phase
+        else {
+            return None;
+        };
+        if !peer.quorums().is_quorum(|sid| compared.contains_key(&sid)) {
+            return None;
+        }
+        peer.missing_writes(compared)
+    }
+
+    /// Explains [`Self::missing_writes`] to the operator.
+    pub(in crate::replication::peer) fn why_writes_may_be_missing(&self, peer: &PeerState) -> Option<String> {
+        let MissingWrites { loss, explanation } = self.missing_writes(peer)?;
+        Some(format!("{explanation}. {}", peer.losses.step_for(&loss)))
+    }
+
+    /// A voter with a newer history that has come while this leader waits for missing writes.
+    pub(super) fn better_candidate(&self, peer: &PeerState) -> Option<Sid> {
+        let LeaderPhase::Establishment(Establishment { own, .. }) = &self.phase else { return None };
+        let newer = self.learners.values().filter(|learner| learner.came_with.is_some_and(|history| history > *own));
+        let candidate = newer.filter_map(LearnerHandler::follower).find(|sid| peer.membership().may_lead(*sid))?;
+        self.missing_writes(peer).map(|_| candidate)
+    }
+
+    /// Notes it if a learner that has its own limit on txns has hung up before the epoch was established.
     pub(super) fn note_hang_up(&self, peer: &mut PeerState, learner: &LearnerHandler) {
-        if self.is_synchronising()
-            && !learner.features.carries_any_txn()
-            && let Some(sid) = learner.sid
-        {
-            let hang_ups = peer.members.hang_ups.entry(sid).or_default();
-            hang_ups.count += 1;
-            hang_ups.came_with = learner.came_with;
+        let is_synchronising = matches!(&self.phase, LeaderPhase::Establishment(epoch) if epoch.synchronises());
+        if is_synchronising && learner.is_forwarded_to() && !learner.features.carries_any_txn() {
+            peer.members.hung_up = learner.sid;
         }
-    }
-
-    /// Gives each server one more attempt, because its limit may be raised meanwhile. More would take so long that two leaders
-    /// with the txn could take turns for ever.
-    pub(in crate::replication::peer) fn forgive_last_hang_ups(peer: &mut PeerState) {
-        for hang_ups in peer.members.hang_ups.values_mut() {
-            hang_ups.count = INNOCENT_HANG_UPS.min(hang_ups.count);
-        }
-    }
-
-    const fn is_synchronising(&self) -> bool {
-        matches!(
-            self.phase,
-            LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Synchronising { .. }, .. })
-        )
-    }
-
-    /// E11: whether a server keeps failing to synchronise, perhaps at a txn that was never committed and that is above its
-    /// `jute.maxbuffer`. This leader has the newest history, so it would be elected and fail again and again.
-    pub(in crate::replication::peer) fn may_be_unreadable_for(&self, peer: &PeerState, sid: Sid) -> bool {
-        let keeps_failing = peer.members.hang_ups.get(&sid).is_some_and(|hang_ups| hang_ups.count > INNOCENT_HANG_UPS);
-        self.is_synchronising() && keeps_failing && peer.log.last > peer.provenance.known_committed
     }
 
     /// This leader's history and epoch are on a server's disk.
@@ -289,7 +290,9 @@ impl Leader {
         {
             synced.insert(follower);
         }
-        self.try_begin(peer, now)
+        self.try_begin(peer, now)?;
+        self.update_voters_with_data(peer);
+        Ok(())
     }
 
     /// Begins to broadcast once a quorum has this leader's history.
@@ -312,11 +315,13 @@ impl Leader {
             // This must be the first txn: an Apache learner may already have a snapshot with its zxid.
             coordinator.propose_nothing(peer, now)?;
             coordinator.close_orphans(peer, now)?;
+            coordinator.end_sessions_after_loss(peer, now)?;
             // The leader is not asked for a local session, so the secret cannot wait for the first one.
             if peer.quorum().local_sessions {
                 coordinator.found_database(peer, now)?;
             }
         }
+        peer.losses.settle();
         self.update_unleased(peer, now);
         self.synchronise_waiting(peer);
         Ok(())

@@ -21,6 +21,7 @@ mod invariants;
 mod standing;
 mod support;
 mod unleased;
+mod voters_with_data;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,6 +36,7 @@ use self::establishment::{Discovery, Establishment, NewEpoch};
 use self::hand_over::DeferredRequest;
 use self::support::Yielding;
 use self::unleased::Unleased;
+use self::voters_with_data::Renewals;
 use super::learner_handler::{
     LearnerHandler, LearnerHandlers, LearnerStage, learner_statuses, remove_learner, send_cards,
 };
@@ -72,6 +74,7 @@ pub(super) struct Leader {
     announced: BTreeMap<Sid, Zxid>,
     confirmation: Confirmation,
     unleased: Unleased,
+    renewals: Renewals,
     /// When learners are pinged next.
     ping_at: Instant,
     digest_polls: DigestPolls,
@@ -139,6 +142,7 @@ impl Leader {
             announced: BTreeMap::new(),
             confirmation: Confirmation::default(),
             unleased: Unleased::default(),
+            renewals: Renewals::new(),
             ping_at: now.instant + peer.heartbeat_interval(),
             digest_polls: DigestPolls::new(peer),
             elected_at: now.instant,
@@ -575,7 +579,10 @@ impl Leader {
     /// Does what is due once in each heartbeat interval.
     fn heartbeat(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
         self.ping_at = now.instant + peer.heartbeat_interval();
+        // A witness may have withdrawn what it had told.
+        self.try_join(peer, now);
         self.update_unleased(peer, now);
+        self.update_voters_with_data(peer);
         self.report_unheard(peer, now);
         self.check_disk(peer, now)?;
         self.give_up_reading(peer, now);

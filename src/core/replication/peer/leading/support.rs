@@ -74,11 +74,12 @@ impl Leader {
         if let LeaderPhase::Broadcast(_) = self.phase {
             return Ok(());
         }
+        if let Some(Sid(id)) = self.better_candidate(peer) {
+            return Err(Leave::because(format!("server {id} has newer data than this server")));
+        }
         let is_early = now.instant < self.elected_at + election.grace();
         let may_join = |sid| match self.learners.values().find(|learner| learner.sid == Some(sid)) {
             Some(learner) => !learner.is_observer() && !self.is_left_out(learner),
-            // A server that keeps hanging up would come back, and do so again (E11).
-            None if self.may_be_unreadable_for(peer, sid) => false,
             None => {
                 let is_supporter = election.support_of(sid) == Support::Present;
                 // Just after the election, a server's vote for this leader may still be on its way.

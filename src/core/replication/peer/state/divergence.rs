@@ -1,4 +1,4 @@
-//! Detects diverged histories (split brain), by the rules D1 to D4 of docs/internals/replication.md.
+//! Detects diverged histories (split brain), by the rules D1 to D5 of docs/internals/replication.md.
 //!
 //! A leader can lack committed txns only if servers have lost txns that they had acknowledged: after a change of disks, with a
 //! wrong directory, or after a restored backup. The leader's quorum cannot know that, but a member that still has the data can.
@@ -14,6 +14,10 @@ use tracing::error;
 use super::PeerState;
 use crate::backoff::Backoff;
 use crate::database::pipeline::DatabaseBuilder;
+use crate::database::storage::consent::Loss;
+use crate::database::storage::epochs::is_epoch_of_restore;
+use crate::database::storage::remains::Remains;
+use crate::database::storage::repair::RepairStep;
 use crate::database::tree::{Tree, ZnodeRef};
 use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
@@ -99,6 +103,8 @@ pub(crate) struct Provenance {
     pub(crate) is_tree_copied: bool,
     /// On a standalone server with a member's data: their last txn, until this server has logged one of its own.
     pub(crate) forks_after: Option<Zxid>,
+    /// What damaged or incomplete files still show, until a leader's database has replaced them.
+    pub(super) remains: Option<Remains>,
     /// How many leaders this server has refused since it served last.
     pub(crate) refusals: Backoff,
 }
@@ -117,6 +123,7 @@ impl Provenance {
             unleased,
             is_tree_copied,
             forks_after: None,
+            remains: None,
             refusals: Backoff::NONE,
         }
     }
@@ -157,8 +164,7 @@ impl PeerState {
     /// Stores a new list of the members that may be serving without leases.
     pub(crate) fn store_unleased(&mut self, list: BTreeMap<Sid, Instant>) {
         self.provenance.unleased = Some(list);
-        let EnsembleRecord { epochs, configurations, .. } = self.provenance.record.clone();
-        self.write_record(epochs, configurations);
+        self.update_record();
     }
 
     /// D1: at the start, what the data show to be committed, also without the file `committedZxid`. A standalone server commits
@@ -180,6 +186,7 @@ impl PeerState {
         self.provenance.forks_after = None;
         self.provenance.record.epochs.fork(after, &mut self.random);
         self.provenance.record.configurations.clear();
+        self.provenance.record.voters_with_data = None;
         // This overtakes the txns, which are still in the outbox.
         self.outbox.push(Output::WriteEnsembleRecord(Box::new(self.provenance.record.clone())));
     }
@@ -206,17 +213,18 @@ impl PeerState {
         let is_missing = if may_have_fork { leader.went_on_without(committed) } else { leader.lacks(committed, own) };
         let lacks_committed_txn = committed > Zxid::ZERO && is_missing;
         let has_other_last_txn = last.counter() != 0 && leader.differs_at(last, own);
-        lacks_committed_txn || has_other_last_txn
+        lacks_committed_txn || has_other_last_txn || epochs.is_some_and(|leader| self.lacks_restore(leader))
     }
 
     /// The last txn in the log, also if that is damaged and not loaded.
     pub(crate) fn last_in_files(&self) -> Zxid {
-        self.repairs.remains.as_ref().map_or(self.log.last, |remains| remains.last)
+        self.provenance.remains.as_ref().map_or(self.log.last, |remains| remains.last)
     }
 
-    /// Whether a committed txn comes after `upto`.
+    /// Whether a committed txn, or a restore, comes after `upto`.
     pub(crate) fn has_committed_after(&self, upto: Zxid) -> bool {
-        self.has_history() && upto < self.provenance.known_committed
+        let undoes_restore = self.unused_restore().is_some_and(|restore| upto.epoch() < restore);
+        self.has_history() && (upto < self.provenance.known_committed || undoes_restore)
     }
 
     /// D3: whether nothing proves that this server's history and the leader's have one origin, so that only their data can tell.
@@ -273,7 +281,7 @@ impl PeerState {
 
     /// D3: whether this server has znodes from the txns up to `upto`, and `tree` has none of this server's znodes.
     fn is_unrelated_to(&self, tree: &Tree, upto: Zxid) -> bool {
-        if let Some(remains) = &self.repairs.remains {
+        if let Some(remains) = &self.provenance.remains {
             return remains.is_unrelated_to(tree);
         }
         match &self.snapshots.unloaded {
@@ -304,7 +312,7 @@ impl PeerState {
     /// Whether this server has a history that a leader has to continue. The beginning of an epoch stands for all txns before it.
     fn has_history(&self) -> bool {
         let has_log_to_keep = self.log.last > Zxid::ZERO && self.provenance.state != HistoryState::Replaceable;
-        has_log_to_keep || self.repairs.remains.is_some()
+        has_log_to_keep || self.provenance.remains.is_some()
     }
 
     /// Whether no client has ever written to this server's database.
@@ -329,18 +337,47 @@ impl PeerState {
         self.provenance.state == HistoryState::Replaceable
     }
 
-    fn how_to_keep_one_history(&self) -> &'static str {
-        if self.members().may_lead(self.me()) {
-            // A quorum of emptied servers could elect an empty leader.
-            "To keep this server's data, stop the other servers and move their version-2 directories to a safe place. Start only \
-             as many as this server needs for a quorum, and the rest when it is the leader; they will copy this server's data. If one \
-             that is needed has bootstrapOnce=true or db.autocreate=false, first create an empty file named initialize in its \
-             dataDir. To keep their data, stop this server, move its version-2 directories to a safe place, and start it again"
+    /// L3: before this server gives up its txns after `zxid`, has them kept for good, unless they are known to be uncommitted. That
+    /// is known if it has told commits in its last epoch apart, and only zkd has led the same history since.
+    pub(crate) fn keep_txns_in_doubt(&mut self, zxid: Zxid, epochs: Option<&EpochHistory>) {
+        let last = self.last_in_files();
+        let has_client_writes = self.provenance.remains.is_some() || !self.is_untouched();
+        if !self.has_history() || !has_client_writes || last <= zxid {
+            return;
+        }
+        let committed = self.provenance.known_committed;
+        let own = &self.provenance.record.epochs;
+        let has_vouched = |leader: &EpochHistory| {
+            let mut later = leader.starts().iter().filter(|start| start.epoch > last.epoch());
+            leader.agrees_at(committed, own) && later.all(|start| start.mark != 0)
+        };
+        if committed.epoch() != last.epoch() || !epochs.is_some_and(has_vouched) {
+            self.losses.is_keeping_txns = true;
+            self.outbox.after_log(Output::Repair(RepairStep::KeepTxnsAfter(zxid)));
+        }
+    }
+
+    /// The epoch of the restore that has written this server's database, if nothing was committed after it.
+    pub(super) fn unused_restore(&self) -> Option<Epoch> {
+        let last = self.log.last;
+        let is_unused = last.counter() == 0 && is_epoch_of_restore(last.epoch());
+        (is_unused && self.has_history()).then_some(last.epoch())
+    }
+
+    /// D5: whether a leader with these epochs was not restored together with this server, nor later.
+    fn lacks_restore(&self, leader: &EpochHistory) -> bool {
+        let Some(restore) = self.unused_restore() else { return false };
+        !leader.starts().iter().any(|start| start.epoch >= restore && is_epoch_of_restore(start.epoch))
+    }
+
+    fn how_to_keep_own_history(&self) -> &'static str {
+        if self.unused_restore().is_some() {
+            "This server was restored. To complete the restore, stop all members, restore each of them, and only then start them"
+        } else if self.provenance.remains.is_some() {
+            "Its own files are damaged or incomplete, so to keep those transactions, bring back a member that has them, or restore a \
+             backup"
         } else {
-            // Emptied voters would elect an empty leader.
-            "It cannot lead in the active configuration, so to keep its data, stop all servers and run `zkd recover` here, with \
-             a --member for each member that the ensemble should have. To keep the others' data, stop this server, move its \
-             version-2 directories to a safe place, and start it again"
+            "To keep this server's data, stop all servers and run `zkd recover` here, which also keeps the others' files"
         }
     }
 
@@ -348,19 +385,20 @@ impl PeerState {
     pub(crate) fn refuse_leader(&mut self, leader: Sid) -> Leave {
         let avoid_for = self.avoid_time() * self.provenance.refusals.factor(AVOID_FACTOR_MAX);
         self.provenance.refusals.fail_untimed();
+        let last = self.last_in_files();
+        let remedies = format!("{}. {}", self.how_to_keep_own_history(), self.losses.step_for(&Loss::of_history(last)));
         error!(
             leader = leader.0,
             committed = %self.provenance.known_committed,
-            last = %self.last_in_files(),
+            %last,
             "server {} was elected, and its database lacks committed transactions that this server has. The histories \
-             have diverged (split brain). This server keeps its files and does not follow. {}",
-            leader.0,
-            self.how_to_keep_one_history()
+             have diverged (split brain). This server keeps its files and does not follow. {remedies}",
+            leader.0
         );
         Leave::avoiding(
             leader,
             avoid_for,
-            "the leader lacks committed transactions that this server has (diverged histories); this server's log says what to do",
+            &format!("the leader lacks committed transactions that this server has (diverged histories). {remedies}"),
         )
     }
 }

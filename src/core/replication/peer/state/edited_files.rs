@@ -2,10 +2,12 @@
 //! contacted. From the database come only the quorums that have the acknowledged writes.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::PeerState;
+use super::{PeerState, servers};
 use crate::config::is_toml;
+use crate::database::storage::consent::Loss;
 use crate::database::storage::epochs::is_epoch_of_restore;
 use crate::replication::peer::can_be_repaired;
 use crate::replication::zab::{Ensemble, HistoryState, Membership, reconfiguration};
@@ -28,11 +30,34 @@ impl PeerState {
     pub(crate) fn recover_members(&mut self, now: Now) {
         if self.reconfigures() {
             self.compare_files_with_database();
-        } else if self.require_recorded_quorums() && self.membership().can_reach_earlier_quorums() {
+        } else {
+            self.require_recorded_quorums();
+        }
+        self.give_up_earlier_voters_if_accepted();
+        if !self.reconfigures() && self.members.membership.as_ref().is_some_and(Membership::can_reach_earlier_quorums) {
             self.warn_of_joint_quorum();
         }
         self.warn_of_edited_files();
         self.publish_members(now);
+    }
+
+    /// What this server gives up if it does without a quorum of the earlier voters; `None` if it requires none.
+    pub(crate) fn loss_of_earlier_voters(&self) -> Option<Loss> {
+        let membership = self.members.membership.as_ref()?;
+        if membership.earlier().is_empty() || self.provenance.state != HistoryState::Known {
+            return None;
+        }
+        let earlier: BTreeSet<_> = membership.earlier().iter().flat_map(Ensemble::voters).collect();
+        let earlier = servers(earlier.into_iter());
+        let configured = servers(membership.committed().voters());
+        Some(Loss(format!("any writes after {} at {earlier}, for an ensemble of {configured}", self.log.last)))
+    }
+
+    fn give_up_earlier_voters_if_accepted(&mut self) {
+        if self.loss_of_earlier_voters().is_some_and(|loss| self.accept(&loss)) {
+            self.write_record(self.provenance.record.epochs.clone(), Vec::new());
+            self.change_members(|membership| membership.require(&[]));
+        }
     }
 
     /// With `reconfigEnabled`: decides at the start whether the files are this server's own, or an operator's.
@@ -151,7 +176,8 @@ impl PeerState {
     pub(crate) fn why_members_are_in_doubt(&self) -> Option<String> {
         let membership = self.members.membership.as_ref()?;
         if !membership.can_reach_earlier_quorums() {
-            return explain_missing_voters(&self.config_file(), membership);
+            let explanation = explain_missing_voters(&self.config_file(), membership)?;
+            return Some(format!("{explanation}. {}", self.losses.step_for(&self.loss_of_earlier_voters()?)));
         }
         self.why_told_members_are_unheeded()
     }
@@ -176,31 +202,16 @@ fn explain_missing_voters(file: &str, membership: &Membership) -> Option<String>
     let in_data = membership.earlier().last()?;
     // Files with a newer version than the data are not outdated, and the members in the data may be long gone.
     let other_meaning = if membership.newest_version() > in_data.version() {
-        "The data are older than the entries, so this is not needed if other members have newer data: start those"
-            .to_owned()
+        "The data are older than the entries, so other members may have newer data: start those".to_owned()
     } else {
-        format!("If they are outdated, {} and restart", edit_advice(file, in_data))
-    };
-    let cause = if membership.fails_for_empty_voter() {
-        "the server.N entries keep only half of the voters recorded in this server's data, and one of those is empty. The others"
-    } else {
-        "the server.N entries give no vote to a quorum of the voters recorded in this server's data. Those voters"
+        format!("If the entries are outdated, {} and restart", edit_advice(file, in_data))
     };
     Some(format!(
-        "{cause} may have newer writes, so this server elects no leader without them. To replace running voters, keep at least half \
-         of them as voters in each step. If the entries are right, as for a copy, stop the servers and run `{}` on the one \
-         with the newest data. {other_meaning}",
-        recover_command(file, membership.committed())
+        "the server.N entries give no vote to a majority of the voters recorded in this server's data ({}). Those may have newer \
+         writes, so this server elects no leader without them. If you are removing some of them, run those with their old entries \
+         until there is a leader. {other_meaning}. If this is a copy, or they are gone, go on from the server with the newest data",
+        servers(in_data.voters())
     ))
-}
-
-fn recover_command(file: &str, members: &Ensemble) -> String {
-    let mut command = format!("zkd recover --config {}", quoted(file));
-    for (sid, server) in members.servers() {
-        command += " --member ";
-        command += &quoted(&format!("{}={server}", sid.0));
-    }
-    command
 }
 
 /// Says how to write these members into a configuration file.
@@ -237,7 +248,7 @@ mod tests {
             let mut membership = Membership::settled(members([1, 4, 5], version_of_files));
             membership.keep_files_over(vec![members([1, 2, 3], 5)]);
             let text = explain_missing_voters("zoo.cfg", &membership).expect("a doubt");
-            assert!(text.contains("`zkd recover --config zoo.cfg --member 1=zk1"), "{text}");
+            assert!(text.contains("(servers 1, 2, 3)"), "{text}");
             assert_eq!(text.contains("`sed "), offers_edit, "{text}");
         }
     }

@@ -13,20 +13,12 @@ use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
 use crate::replication::peer::role_status::Mode;
 use crate::replication::zab::{
-    Ensemble, EnsembleRecord, EpochHistory, HistoryState, Membership, Notification, PeerFeatures, Proof, Quorums,
-    Standing, reconfiguration,
+    CommittedHistory, Ensemble, EnsembleRecord, EpochHistory, HistoryState, Membership, Notification, PeerFeatures,
+    Proof, Quorums, Standing, reconfiguration,
 };
 use crate::time::Now;
 use crate::wire::ids::{Sid, Zxid};
 use crate::wire::path::CONFIG;
-
-/// The failed synchronisations of one server (E11).
-#[derive(Debug, Default)]
-pub(crate) struct HangUps {
-    pub(crate) count: u32,
-    /// The last txn in that server's log when it hung up most recently. Zero if it had not reported that yet.
-    pub(crate) came_with: Zxid,
-}
 
 /// Who belongs to the ensemble, and whose votes are needed.
 #[derive(Debug, Default)]
@@ -51,8 +43,8 @@ pub(crate) struct Members {
     pub(super) data_limits: BTreeMap<Sid, u64>,
     /// For each server that has learned from this one, the release that it ran then.
     pub(crate) releases: BTreeMap<Sid, PeerFeatures>,
-    /// How often each server has hung up while this one synchronised it, since this one last had an established epoch (E11).
-    pub(crate) hang_ups: BTreeMap<Sid, HangUps>,
+    /// A server with its own limit on txns that has hung up while this one synchronised it, since this one last served.
+    pub(crate) hung_up: Option<Sid>,
     /// The largest tree with which this server has begun to serve, bytes.
     pub(super) given_tree_bytes: u64,
 }
@@ -182,7 +174,7 @@ impl PeerState {
 
     /// Whether the server that has sent `members` as its own is the one that this server lists under that ID. Any host of another
     /// ensemble can have the same ID.
-    fn is_named(&self, from: Sid, members: &Ensemble) -> bool {
+    pub(super) fn is_named(&self, from: Sid, members: &Ensemble) -> bool {
         let Some(listed) = self.membership().server(from) else { return false };
         let is_at_listed_host = self.members.at_configured_address.contains(&from);
         let Some(own) = members.server(from) else { return is_at_listed_host };
@@ -192,6 +184,11 @@ impl PeerState {
             with_port.any(|listed| is_at_listed_host || listed.host == own.host)
         };
         own.addresses.iter().any(is_listed)
+    }
+
+    /// Whether a server has told the history of another ensemble, as a reused host does. Its members are not this server's.
+    pub(crate) fn is_foreign(&self, told: Option<&CommittedHistory>) -> bool {
+        told.is_some_and(|told| told.epochs.is_foreign_to(&self.provenance.record.epochs)) && !self.is_untouched()
     }
 
     /// Whether this server takes addresses from the one that has sent `members` as its own.
@@ -316,14 +313,9 @@ impl PeerState {
     /// another server that leads.
     pub(crate) fn end_change_of_members(&mut self, of_leader: Option<&Ensemble>) {
         self.members.unheeded = None;
-        self.members.hang_ups.clear();
-        self.change_members(|membership| membership.forget_empty_voters() | membership.keep_addresses_of(of_leader));
+        self.members.hung_up = None;
+        self.change_members(|membership| membership.keep_addresses_of(of_leader));
         self.reconfigure(|membership| membership.require(&[]));
-    }
-
-    /// A follower has reported the empty history.
-    pub(crate) fn note_empty_follower(&mut self, follower: Sid) {
-        self.change_members(|membership| membership.note_empty(follower));
     }
 
     /// Like [`Self::change_members`], but only with `reconfigEnabled`.
@@ -409,7 +401,9 @@ impl PeerState {
         let unleased = self.provenance.unleased.as_ref().map(|list| list.keys().copied().collect());
         let dropped_epoch = self.provenance.epoch_dropped_by(&epochs);
         let is_tree_copied = self.provenance.is_tree_copied;
-        let record = EnsembleRecord { epochs, dropped_epoch, configurations, unleased, is_tree_copied };
+        let voters_with_data = Some(self.losses.voters_with_data.clone());
+        let record =
+            EnsembleRecord { epochs, dropped_epoch, configurations, unleased, is_tree_copied, voters_with_data };
         if record != self.provenance.record {
             self.provenance.record = record.clone();
             self.outbox.after_log(Output::WriteEnsembleRecord(Box::new(record)));
@@ -446,7 +440,7 @@ impl PeerState {
             warn!(
                 in_database = one_line(in_database),
                 "the server.N entries differ from the members in the database; the entries apply unless one of their \
-                 servers reports a newer membership, and enough voters of both are required until a leader is established"
+                 servers reports a newer membership, and a majority of both is required until a leader is established"
             );
         }
     }
@@ -463,10 +457,8 @@ impl PeerState {
             warn!(
                 counted_last = one_line(members),
                 configured = one_line(self.members()),
-                "the configured voters differ from the last leader's; enough voters of both are required until a leader is \
-                 established. If that needs removed servers that will never return, stop all members and delete the file {} \
-                 from the version-2 directory of each dataDir",
-                EnsembleRecord::FILE
+                "the configured voters differ from the last leader's; a majority of both is required until a leader is \
+                 established"
             );
         }
     }

@@ -8,6 +8,7 @@ mod edited_files;
 mod failure_detector;
 mod held;
 mod log;
+mod losses;
 mod members;
 mod oracle;
 mod pauses;
@@ -29,6 +30,8 @@ pub(super) use self::held::{HeldSession, Upstream};
 use self::log::LogTail;
 pub use self::log::ProposalSizes;
 pub(super) use self::log::txn_age;
+use self::losses::Losses;
+pub(super) use self::losses::{MissingWrites, servers};
 use self::members::Members;
 pub use self::oracle::OracleAnswer;
 use self::pauses::Pauses;
@@ -75,6 +78,7 @@ pub(super) struct PeerState {
     /// How many roles have ended since the start.
     pub(super) ended_roles: u64,
     pub(super) provenance: Provenance,
+    pub(super) losses: Losses,
     repairs: Repairs,
     pub(super) pauses: Pauses,
     pub(super) detector: FailureDetector,
@@ -96,7 +100,17 @@ pub(super) struct PeerState {
 
 impl PeerState {
     pub(super) fn new(config: PeerConfig, recovered_state: RecoveredState, now: Now) -> Self {
-        let RecoveredState { database, history, durable, replayed_txns, epochs, committed, record } = recovered_state;
+        let RecoveredState {
+            database,
+            history,
+            durable,
+            replayed_txns,
+            epochs,
+            committed,
+            record,
+            consent,
+            has_accepted_loss,
+        } = recovered_state;
         let ensemble = config.ensemble.as_ref();
         let origin = fastrand::Rng::with_seed(config.seed).u64(..);
         // A standalone server has no learners to keep txns for.
@@ -117,6 +131,7 @@ impl PeerState {
             attempts: BTreeMap::new(),
             move_verdict: None,
             ended_roles: 0,
+            losses: Losses::new(consent, has_accepted_loss),
             repairs: Repairs::default(),
             pauses: Pauses::default(),
             detector: FailureDetector::default(),
@@ -133,6 +148,7 @@ impl PeerState {
             outbox: Outbox::default(),
         };
         peer.note_committed(committed);
+        peer.recover_voters_with_data();
         peer.doubt_outdated_record();
         peer.infer_committed();
         peer.recover_members(now);
@@ -220,7 +236,13 @@ impl PeerState {
     }
 
     /// Reports this server's role.
-    pub(super) fn report_status(&mut self, role_status: RoleStatus) {
+    pub(super) fn report_status(&mut self, mut role_status: RoleStatus) {
+        if role_status.epoch > 0
+            && let Some(reason) = self.why_tree_is_withheld()
+        {
+            role_status.serves = false;
+            role_status.no_service = Some(reason);
+        }
         if role_status.is_writable() != self.role_status.is_writable() {
             self.restart_timeline(role_status.is_writable());
         }

@@ -8,12 +8,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use tracing::{error, info, warn};
 
 use super::PeerState;
+use crate::database::storage::consent::Loss;
 use crate::database::storage::epochs::EpochFile;
 use crate::database::storage::remains::Remains;
-use crate::database::storage::repair::{Damage, RepairCause, RepairHistory, RepairStep};
+use crate::database::storage::repair::{Damage, DamageCause, RepairCause, RepairHistory, RepairStep, Suspicion};
 use crate::replication::peer::Output;
 use crate::replication::peer::leave::{Leave, Outcome};
-use crate::replication::zab::{EnsembleRecord, HistoryState};
+use crate::replication::peer::role_status::{Mode, RoleStatus};
+use crate::replication::zab::HistoryState;
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::Zxid;
 
@@ -29,10 +31,14 @@ pub struct RepairState {
     pub history: RepairHistory,
     /// The damage, if it has started without its database.
     pub damage: Option<Damage>,
+    /// What its files still show, if they are damaged or incomplete.
+    pub remains: Option<Remains>,
+    /// What an operator would have to accept so that it votes with such files.
+    pub loss: Option<Loss>,
     /// As [`RecoveredState::committed`](crate::replication::peer::RecoveredState::committed).
     pub committed: Zxid,
-    /// R8: whether this start or an earlier one has loaded a tree that fails its digests, and no operator has answered.
-    pub is_tree_suspect: bool,
+    /// R8: set if this start or an earlier one has loaded a tree that fails its digests, and no operator has accepted it.
+    pub suspicion: Option<Suspicion>,
 }
 
 /// What a tree is worth in a comparison of the members' trees.
@@ -63,44 +69,68 @@ pub(crate) struct Repairs {
     is_enabled: bool,
     history: RepairHistory,
     stage: Option<RepairStage>,
-    is_tree_suspect: bool,
-    /// What the damaged files show, until a leader's database has replaced them.
-    pub(super) remains: Option<Remains>,
+    suspicion: Option<Suspicion>,
     /// Until when the last repair is reported.
     reported_until: Option<Instant>,
 }
 
 impl PeerState {
     pub(crate) fn set_repair_state(&mut self, now: Now, state: RepairState) {
-        let RepairState { is_enabled, history, damage, committed, is_tree_suspect } = state;
+        let RepairState { is_enabled, history, damage, remains, loss, committed, suspicion } = state;
         self.repairs = Repairs { is_enabled, history, ..Repairs::default() };
-        self.set_tree_suspect(is_tree_suspect);
-        if let Some(Damage { reason, is_resumed, remains, .. }) = damage {
+        self.losses.in_files = loss;
+        self.set_suspicion(suspicion);
+        if let Some(remains) = remains {
             // D1, for a log that is not loaded.
             let is_standalone = self.provenance.record.epochs.is_standalone(remains.last.epoch());
             let shown = if is_standalone { remains.last } else { remains.before_last_epoch };
             let txns = [committed, shown].into_iter().filter(|zxid| zxid.counter() != 0);
             self.provenance.known_committed = txns.fold(Zxid::ZERO, Zxid::max);
-            self.repairs.remains = Some(remains);
+            self.provenance.remains = Some(remains);
+        }
+        if let Some(Damage { reason, cause, .. }) = damage {
             // A repair that is resumed after a restart is in the history already.
-            let cause = if is_resumed { None } else { Some(RepairCause::Files) };
-            self.await_repair(cause, &reason);
+            let is_resumed = cause == Some(DamageCause::UnfinishedRepair);
+            self.await_repair(if is_resumed { None } else { Some(RepairCause::Files) }, &reason);
         }
         self.report_repairs(now);
     }
 
-    /// R8: whether the tree has failed its digests at a start.
-    pub(crate) const fn is_tree_suspect(&self) -> bool {
-        self.repairs.is_tree_suspect
+    /// R8: set if the tree has failed its digests at a start.
+    pub(crate) const fn suspicion(&self) -> Option<Suspicion> {
+        self.repairs.suspicion
     }
 
-    pub(crate) fn set_tree_suspect(&mut self, is_suspect: bool) {
-        self.repairs.is_tree_suspect = is_suspect;
-        self.config.metrics.repair.is_tree_suspect.store(is_suspect, Relaxed);
+    pub(crate) const fn is_tree_suspect(&self) -> bool {
+        self.repairs.suspicion.is_some()
+    }
+
+    /// R8: whether this server takes no clients, because the digests that its tree has failed are known to be right for some tree.
+    pub(crate) fn withholds_tree(&self) -> bool {
+        self.repairs.suspicion.is_some_and(|suspicion| suspicion.is_certain)
+    }
+
+    pub(super) fn why_tree_is_withheld(&self) -> Option<String> {
+        let suspicion = self.repairs.suspicion.filter(|suspicion| suspicion.is_certain)?;
+        Some(format!(
+            "its tree has failed its digest check, so it takes no clients until the other members have confirmed or replaced that \
+             tree. Start all members, or follow \"Digest mismatch\" in the troubleshooting guide. {}",
+            self.losses.step_for(&suspicion.loss())
+        ))
+    }
+
+    pub(crate) fn set_suspicion(&mut self, suspicion: Option<Suspicion>) {
+        let was_withheld = self.withholds_tree();
+        self.repairs.suspicion = suspicion;
+        self.config.metrics.repair.is_tree_suspect.store(suspicion.is_some(), Relaxed);
+        if self.withholds_tree() != was_withheld && self.role_status.epoch > 0 {
+            let serves = self.role_status.mode != Mode::Leader || self.quorum().leader_serves;
+            self.report_status(RoleStatus { serves, no_service: None, ..self.role_status.clone() });
+        }
     }
 
     pub(crate) const fn tree_trust(&self) -> TreeTrust {
-        if self.repairs.is_tree_suspect {
+        if self.is_tree_suspect() {
             TreeTrust::Suspect
         } else if self.provenance.is_tree_copied {
             TreeTrust::Copied
@@ -115,15 +145,9 @@ impl PeerState {
             info!("the tree that had failed its digest check is equal to that of members without such a mismatch");
         }
         self.config.metrics.repair.is_outvoted.store(false, Relaxed);
-        self.accept_tree();
-    }
-
-    /// Makes the tree a witness.
-    pub(crate) fn accept_tree(&mut self) {
-        self.set_tree_suspect(false);
+        self.set_suspicion(None);
         if std::mem::take(&mut self.provenance.is_tree_copied) {
-            let EnsembleRecord { epochs, configurations, .. } = self.provenance.record.clone();
-            self.write_record(epochs, configurations);
+            self.update_record();
         }
     }
 
@@ -179,9 +203,9 @@ impl PeerState {
 
     /// R4: the leader's database has arrived, and has everything that this server knows to be committed.
     pub(crate) fn set_damaged_files_aside(&mut self) {
+        self.provenance.remains = None;
         if self.repairs.stage == Some(RepairStage::AwaitingDatabase) {
             self.repairs.stage = Some(RepairStage::Installing);
-            self.repairs.remains = None;
             self.outbox.after_log(Output::Repair(RepairStep::SetAside));
         }
     }

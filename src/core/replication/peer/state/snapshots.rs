@@ -211,7 +211,7 @@ impl PeerState {
         self.log.durable = durable;
         if !installing.was_unlogged {
             // R8: no start loads the old tree again.
-            self.set_tree_suspect(false);
+            self.set_suspicion(None);
         }
         if installing.logged_before > self.log.last {
             // These txns were never committed. After a restart, they must not be replayed on the leader's database.
@@ -255,7 +255,7 @@ impl PeerState {
         }
         self.install(now, load, Vec::new());
         if !self.keeps_log() {
-            self.set_tree_suspect(false);
+            self.set_suspicion(None);
             return;
         }
         let snapshot = self.begin_installing();

@@ -1,4 +1,4 @@
-//! Fast leader election (election.md 4, 5), by the rules E1 to E11 of docs/internals/replication.md.
+//! Fast leader election (election.md 4, 5), by the rules E1 to E10 of docs/internals/replication.md.
 //!
 //! An election only proposes a leader. Safety rests on discovery, so a wrong result costs time and nothing else. A server is
 //! in a [`LeaderSearch`] while it is LOOKING. Afterwards it has a [`Decision`], and keeps track of who else supports that leader,
@@ -84,8 +84,7 @@ struct Context {
     features: BTreeMap<Sid, PeerFeatures>,
     /// The history with which each server has last stood for election. Unlike its vote, this outlasts its connection.
     candidacies: BTreeMap<Sid, StateSummary>,
-    /// Leaders that this server could not join, and until when it neither votes for them nor follows them. While it stands
-    /// aside, its own ID is among them (E11).
+    /// Leaders that this server could not join, and until when it neither votes for them nor follows them.
     avoided: BTreeMap<Sid, Instant>,
     /// Until when no empty server is eligible (E8).
     bootstraps_at: Option<Instant>,
@@ -118,7 +117,7 @@ impl Election {
         self.context.round
     }
 
-    /// The next message to send.
+    /// The next message to send. The caller adds [`Notification::committed`].
     pub fn poll_send(&mut self) -> Option<(Sid, Notification)> {
         self.context.outbox.pop_front()
     }
@@ -146,13 +145,6 @@ impl Election {
     /// This server could not join `leader`. It passes that server over until `until`, or until it has reconnected (E6).
     pub fn avoid(&mut self, leader: Sid, until: Instant) {
         self.context.avoided.insert(leader, until);
-    }
-
-    /// E11: this server looks for a leader again at `returns_at`. It is no candidate until the others have had time to say who
-    /// leads.
-    pub fn stand_aside(&mut self, returns_at: Instant) {
-        let time_for_answers = 2 * self.context.config.finalize_wait + self.context.round_trip;
-        self.avoid(self.context.me, returns_at + time_for_answers);
     }
 
     /// A message and its response take this long.
@@ -367,6 +359,7 @@ impl Context {
             config,
             second_config,
             features: PeerFeatures::OWN,
+            committed: None,
         };
         self.outbox.extend(to.map(|sid| (sid, message.clone())));
     }

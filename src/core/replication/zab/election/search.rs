@@ -1,4 +1,4 @@
-//! The search for a leader while a server is LOOKING (rules E1 to E6, E9 and E11 of docs/internals/replication.md).
+//! The search for a leader while a server is LOOKING (rules E1 to E6 and E9 of docs/internals/replication.md).
 //!
 //! Notifications are only stored. [`LeaderSearch::step`] derives the vote from the last notification of each server, so the result
 //! does not depend on the way in which they arrived.
@@ -152,7 +152,17 @@ impl LeaderSearch {
         let waiting =
             self.heard.iter().filter(|(_, heard)| matches!(heard.state, PeerState::Looking | PeerState::Leading));
         let reported = membership.reported().map(|(sid, _)| sid);
-        membership.addressed_voters().into_iter().chain(reported).chain(waiting.map(|(sid, _)| *sid)).collect()
+        let called = membership.addressed_voters().into_iter().chain(self.asked_observers(membership));
+        called.chain(reported).chain(waiting.map(|(sid, _)| *sid)).collect()
+    }
+
+    /// L2: an empty voter calls the observers too, and waits for them as for voters. They may have the only copy.
+    fn asked_observers(&self, membership: &Membership) -> Vec<Sid> {
+        if self.own != OwnHistory::Known(StateSummary::EMPTY) {
+            return Vec::new();
+        }
+        let members = membership.committed();
+        members.servers().map(|(sid, _)| sid).filter(|sid| members.is_observer(*sid)).collect()
     }
 
     /// The other servers that support the leader which `vote` names.
@@ -190,7 +200,7 @@ impl LeaderSearch {
         elected.map(|leader| (leader, vote))
     }
 
-    /// E1: a server that says itself that it leads. Its word is enough if this server can be part of its quorum, or stands aside.
+    /// E1: a server that says itself that it leads. Its word is enough if this server can be part of its quorum.
     /// Otherwise it must have a quorum already.
     fn existing_leader(&self, context: &Context, quorums: Quorums<'_>) -> Option<(Sid, Vote)> {
         let claims = self.heard.iter().filter_map(|(sid, heard)| self.claim_of(context, *sid, heard, quorums));
@@ -209,10 +219,7 @@ impl LeaderSearch {
         let members = heard.members.as_ref().unwrap_or_else(|| quorums.membership().committed());
         let may_lead_alone = quorums.oracle() != Oracle::Absent && members.voters().count() == 2;
         let has_quorum = members.is_quorum(follows) || may_lead_alone;
-        // E11: Apache servers join only a leader that a quorum says it follows.
-        // Following is safe, because a leader does not count a learner with a newer history towards its quorum.
-        let stands_aside = context.avoided.contains_key(&context.me);
-        if !has_quorum && !stands_aside && !self.own.is_covered_by(heard.vote.history()) {
+        if !has_quorum && !self.own.is_covered_by(heard.vote.history()) {
             return None;
         }
         Some(Claim { sid, vote: heard.vote, has_quorum })
@@ -339,7 +346,8 @@ impl LeaderSearch {
         };
         let final_at = *self.final_at.get_or_insert(now.instant + context.config.finalize_wait);
         let may_end_early = context.attempts.failures() < QUICK_ATTEMPTS;
-        let ends_early = may_end_early && quorums.membership().voters().into_iter().all(is_settled);
+        let mut awaited = quorums.membership().voters().into_iter().chain(self.asked_observers(quorums.membership()));
+        let ends_early = may_end_early && awaited.all(is_settled);
         if ends_early || final_at <= now.instant { Some(choice.sid) } else { None }
     }
 

@@ -34,7 +34,15 @@ const fn txns(count: u32) -> OwnHistory {
 
 fn message(state: PeerState, leader: i64, history: OwnHistory, round: i64) -> Notification {
     let vote = Vote::new(leader, history.reported(), round);
-    Notification { state, vote, version: 2, config: None, second_config: None, features: PeerFeatures::Apache }
+    Notification {
+        state,
+        vote,
+        version: 2,
+        config: None,
+        second_config: None,
+        features: PeerFeatures::Apache,
+        committed: None,
+    }
 }
 
 struct Server {

@@ -52,6 +52,7 @@ const FLUSHED: i32 = 0x7a6b_6413;
 const UNLEASED: i32 = 0x7a6b_6414;
 const CONFIRMED: i32 = 0x7a6b_6415;
 const ENDED: i32 = 0x7a6b_6416;
+const HAD_DATA: i32 = 0x7a6b_6417;
 
 /// The limit on the data of CARDS, MOVE, UNHEARD and ENDED, bytes.
 const OWN_DATA_BYTES_MAX: usize = 512 * 1024;
@@ -194,6 +195,8 @@ pub enum Packet {
     /// Leader to zkd learner: the members that may be serving without leases, each with the time for which it may go on, ms.
     /// Observer master to leader: such an observer has connected.
     Unleased(Vec<(Sid, u64)>),
+    /// Leader to zkd learner: the voters that have had data, each with a committed txn that it had.
+    HadData(Vec<(Sid, Zxid)>),
     /// Leader to zkd learner, urgent: the same confirmation as the returned [`Packet::Heartbeat`], ahead of the txns that wait.
     Confirmed(u64),
     /// Leader to zkd learner, urgent: the learner has reported these sessions as active, but they have ended or are ending. No
@@ -419,6 +422,10 @@ impl Packet {
             Self::LastWrites => put(out, LAST_WRITES, Zxid(-1), Some(&[])),
             Self::DataLimits(limits) => put_members(out, DATA_LIMITS, limits),
             Self::Unleased(members) => put_members(out, UNLEASED, members),
+            Self::HadData(voters) => {
+                let voters: Vec<_> = voters.iter().map(|(sid, zxid)| (*sid, zxid.0.cast_unsigned())).collect();
+                put_members(out, HAD_DATA, &voters);
+            }
             Self::Digest(message) => {
                 let (zxid, numbers) = message.to_fields();
                 put(out, DIGEST, zxid, Some(numbers.map(u64::to_be_bytes).as_flattened()));
@@ -595,6 +602,10 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (LAST_WRITES, _) => Packet::LastWrites,
         (DATA_LIMITS, _) => Packet::DataLimits(members(data)?),
         (UNLEASED, _) => Packet::Unleased(members(data)?),
+        (HAD_DATA, _) => {
+            let voters = members(data)?.into_iter();
+            Packet::HadData(voters.map(|(sid, zxid)| (sid, Zxid(zxid.cast_signed()))).collect())
+        }
         (DIGEST, _) => {
             let (rest, kind) = long(data)?;
             let (_, digest) = long(rest)?;

@@ -1,7 +1,7 @@
 //! Random damage to valid files: recovery gives the documented result and never panics.
 
 use proptest::prelude::*;
-use zkd_core::database::storage::recovery::{DatabaseOrigin, RecoveryError, RecoveryNote};
+use zkd_core::database::storage::recovery::{DatabaseOrigin, RecoveryError};
 use zkd_core::database::storage::{Dir, Disk};
 use zkd_core::wire::ids::Zxid;
 
@@ -94,7 +94,7 @@ fn a_missing_log_file_between_others_is_an_error_that_names_the_gap() {
 }
 
 #[test]
-fn a_damaged_last_txn_is_removed_only_on_request_and_is_an_error_in_an_earlier_file() {
+fn a_damaged_last_txn_is_an_error_in_the_last_file_and_in_an_earlier_one() {
     let sample = Sample::named("393-alltxns");
     let flip_in_last = |bytes: &mut Vec<u8>| {
         let end = bytes.iter().rposition(|b| *b != 0).expect("records");
@@ -102,10 +102,6 @@ fn a_damaged_last_txn_is_removed_only_on_request_and_is_an_error_in_an_earlier_f
     };
     sample.disk.edit(Dir::Logs, LOG, flip_in_last).expect("a log");
     assert!(sample.recover().1.is_err(), "it may have been acknowledged");
-    sample.disk.put(Dir::DataRoot, "initialize", "");
-    let recovered = sample.recover().1.expect("the operator gives it up");
-    assert_eq!(recovered.last_zxid, Zxid::new(1, 0x36));
-    assert!(matches!(&recovered.notes[..], [RecoveryNote::MarkerFound, RecoveryNote::TailCut(_)]));
 
     let sample = Sample::named("393-fuzzy-snapshot");
     sample.disk.edit(Dir::Logs, "log.1000004b5", flip_in_last).expect("a log");

@@ -298,7 +298,7 @@ impl Invariants {
                 }
                 self.lineage.begin(role_status.epoch, last);
                 let members = self.members.of(&self.lineage, self.agreement.committed, last);
-                self.durability.committed(&self.lineage, &name(node), last, &members, self.members.are_files_outdated);
+                self.durability.committed(&self.lineage, &name(node), last, &members);
             }
         }
         self.role_status[node] = role_status.clone();
@@ -313,7 +313,7 @@ impl Invariants {
         self.txns += new.len();
         for zxid in new {
             let members = self.members.committed(&self.lineage, zxid);
-            self.durability.committed(&self.lineage, &name(node), zxid, &members, self.members.are_files_outdated);
+            self.durability.committed(&self.lineage, &name(node), zxid, &members);
             let body = self.lineage.body(zxid);
             let entry = LogEntry::decode(&body).expect("a txn that was logged");
             self.model.apply(&entry);

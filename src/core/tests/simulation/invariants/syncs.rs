@@ -28,20 +28,22 @@ enum Forwarded {
 #[derive(Default)]
 pub(super) struct Syncs {
     waiting: BTreeMap<(usize, LinkId), VecDeque<Forwarded>>,
-    /// The session and xid of the writes that each server has got from its own clients as a leader.
-    own_writes: BTreeSet<(usize, SessionId, i32)>,
+    /// How many writes with a session and xid each server has got from its own clients as a leader, and not committed.
+    own_writes: BTreeMap<(usize, SessionId, i32), u32>,
+    /// The txns of such writes: one for each.
+    own_txns: BTreeSet<Zxid>,
 }
 
 impl Syncs {
     /// A server has started, and numbers its links anew.
     pub(super) fn forget(&mut self, node: usize) {
         self.waiting.retain(|(other, _), _| *other != node);
-        self.own_writes.retain(|(other, ..)| *other != node);
+        self.own_writes.retain(|(other, ..), _| *other != node);
     }
 
     /// A leader gets a write from one of its own clients.
     pub(super) fn received_own(&mut self, node: usize, session: SessionId, xid: i32) {
-        self.own_writes.insert((node, session, xid));
+        *self.own_writes.entry((node, session, xid)).or_default() += 1;
     }
 
     /// A request arrives at a server whose log ends at `logged`.
@@ -70,7 +72,23 @@ impl Syncs {
         self.waiting.entry((node, link)).or_default().push_back(forwarded);
     }
 
+    /// Whether a txn can be of a connection to the leader itself. Its client may have sent the same xid to a learner since.
+    fn is_own_txn(&mut self, node: usize, zxid: Zxid, lineage: &Lineage) -> bool {
+        if self.own_txns.contains(&zxid) {
+            return true;
+        }
+        let header = LogEntry::decode(&lineage.body(zxid)).expect("a txn that was proposed").header;
+        let Some(count @ 1..) = self.own_writes.get_mut(&(node, header.session, header.cxid)) else { return false };
+        *count -= 1;
+        self.own_txns.insert(zxid)
+    }
+
     pub(super) fn sent(&mut self, node: usize, link: LinkId, packet: &Packet, lineage: &Lineage) {
+        if let Packet::Commit(zxid) | Packet::Inform { zxid, .. } = *packet
+            && self.is_own_txn(node, zxid, lineage)
+        {
+            return;
+        }
         let Some(waiting) = self.waiting.get_mut(&(node, link)) else { return };
         let first_sync = waiting.iter().position(|request| matches!(request, Forwarded::Sync));
         match *packet {
@@ -78,10 +96,6 @@ impl Syncs {
             Packet::Commit(zxid) | Packet::Inform { zxid, .. } if !waiting.is_empty() => {
                 let body = lineage.body(zxid);
                 let header = LogEntry::decode(&body).expect("a txn that was proposed").header;
-                // The txn can be of an earlier connection of that client, to the leader itself.
-                if self.own_writes.contains(&(node, header.session, header.cxid)) {
-                    return;
-                }
                 let is_committed = |request: &Forwarded| {
                     matches!(*request, Forwarded::Write { session, cxid, after, is_ambiguous: false, .. }
                         if session == header.session && cxid == header.cxid && after < zxid)

@@ -1,7 +1,7 @@
 //! Several ensembles on one network, and an operator who moves, copies and edits them.
 //!
 //! Unlike the servers of a `World`, these hosts have addresses and configuration files, and any of them can have any ID and any
-//! data. `operator.rs` draws the moves, `remedies.rs` does what refusals say, and `promises.rs` has the invariants.
+//! data. `operator.rs` draws the moves, `remedies.rs` does what refusals say, and `promises.rs` and `losses.rs` have the invariants.
 
 mod certificates;
 mod clients;
@@ -10,6 +10,7 @@ mod environment;
 mod faults;
 mod files;
 mod host;
+mod losses;
 mod network;
 mod operator;
 mod plan;
@@ -22,7 +23,7 @@ mod tools;
 use std::collections::BTreeSet;
 
 use zkd_core::time::{Instant, Now, WallTime};
-use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::ids::{Sid, Zxid};
 
 use self::certificates::Certificates;
 use self::entries::{Address, Entries};
@@ -72,6 +73,8 @@ enum Event {
         boot: u32,
         zxid: Zxid,
         errors: u32,
+        /// The voters that had served with it before that txn.
+        companions: BTreeSet<Sid>,
     },
     Write,
     Fault,
@@ -198,9 +201,11 @@ impl Site {
             Event::Closed { conn, end, is_network_failure } => self.closed(conn, end, is_network_failure),
             Event::Restart(host) if self.hosts[host].should_run => self.start(host),
             Event::Restart(_) => {}
-            Event::Remembered { host, boot, zxid, errors } => {
+            Event::Remembered { host, boot, zxid, errors, companions } => {
                 if self.runs(host, boot) && self.hosts[host].volume.disk.errors() == errors {
                     self.hosts[host].volume.descent.remembers_committed = zxid;
+                    self.hosts[host].volume.descent.past.companions.extend(companions);
+                    self.note_voters(host);
                 }
             }
             Event::Write => self.write_somewhere(),

@@ -10,8 +10,11 @@ use zkd_core::time::{Instant, Millis};
 use zkd_core::wire::ids::{LinkId, Sid};
 use zkd_core::wire::proto::OpCode;
 
+use zkd_core::replication::peer::QuorumPeer;
+
 use super::entries::Address;
 use super::host::HostId;
+use super::promises::Writes;
 use super::{Event, Site};
 use crate::schedule::{Us, ms};
 use crate::server::Death;
@@ -328,6 +331,14 @@ impl Site {
                     notification.features = PeerFeatures::Apache;
                 }
                 self.note_heard(host, sender);
+                // The sender may have learnt more, or have restarted, since it sent this.
+                let is_current = self.hosts[sender]
+                    .process
+                    .as_ref()
+                    .and_then(|process| process.program.zkd())
+                    .map(QuorumPeer::known_committed)
+                    == notification.committed.as_ref().map(|committed| committed.last);
+                self.note_witness(host, sender, if is_current { self.kept_at(sender) } else { Writes::new() });
                 if !self.plan.has_nat && self.configured(host, from).contains(&self.hosts[sender].address) {
                     self.give(host, Input::ElectionAtConfiguredAddress(from));
                 }

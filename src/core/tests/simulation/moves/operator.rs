@@ -153,11 +153,11 @@ impl Site {
         self.require_service(group, None);
     }
 
-    /// Decides on other members. A careful operator keeps half of the old voters, and gives the new ones no majority.
+    /// Decides on other members. A careful operator keeps a majority of the old voters, and gives the new ones none.
     fn draw_change(&mut self, group: usize, members: &[HostId]) -> MemberChange {
         let voters = self.groups[group].entries.voters().len();
         let mut change = MemberChange::default();
-        let removed_max = if self.is_careful { voters / 2 } else { voters.saturating_sub(1).min(4) };
+        let removed_max = if self.is_careful { voters.saturating_sub(1) / 2 } else { voters.saturating_sub(1).min(4) };
         let removed = self.random.usize(..=removed_max);
         let added_min = usize::from(removed == 0);
         let added_max = if self.is_careful { (voters - removed - 1).clamp(1, 2) } else { 3 };
@@ -399,6 +399,9 @@ impl Site {
         let knowledge = self.hosts[alone].knowledge;
         self.install_entries(alone, &Entries::default(), &Place::ZooCfg, self.groups[group].reconfigures);
         self.start(alone);
+        if self.is_careful || !self.one_in(4) {
+            self.accept_loss(alone, &self.complaint(alone));
+        }
         for _ in 0..self.random.u32(..8) {
             self.write_at(alone);
         }

@@ -11,6 +11,7 @@ use zkd_core::wire::path::CONFIG;
 
 use super::entries::{Address, Entries};
 use super::host::{Host, HostId, Process, Volume};
+use super::losses::{Past, Seen};
 use super::{Event, Site};
 use crate::schedule::ms;
 
@@ -53,11 +54,17 @@ pub(super) struct Descent {
     pub(super) remembers_committed: Zxid,
     /// Some epochs have no marks. Rule D3 then cannot always tell that a related history lacks a write.
     pub(super) lacks_marks: bool,
+    pub(super) past: Past,
 }
 
 impl Descent {
-    pub(super) const fn disown(&mut self) {
+    pub(super) fn disown(&mut self) {
         self.lineage = None;
+        self.past.companions.clear();
+    }
+
+    pub(super) fn has_lineage_of(&self, other: &Self) -> bool {
+        self.lineage.is_some() && self.lineage == other.lineage
     }
 }
 
@@ -67,15 +74,6 @@ struct Lineage {
     acknowledged: Writes,
     /// The incarnation of the data with which each ID has last joined an epoch.
     seats: BTreeMap<Sid, u32>,
-    /// The halves of its voters that the operator has made go on without the other half.
-    halves: Vec<Half>,
-}
-
-/// Exactly half of some voters.
-#[derive(Clone)]
-struct Half {
-    kept: BTreeSet<Sid>,
-    removed: BTreeSet<Sid>,
 }
 
 #[derive(Default)]
@@ -135,11 +133,17 @@ pub(super) struct Watch {
     has_written_alone: bool,
     /// The last txn that it has known to be committed, from its start on.
     committed: Zxid,
+    pub(super) seen: Seen,
 }
 
 impl Watch {
     pub(super) fn new(committed: Zxid) -> Self {
         Self { committed, ..Self::default() }
+    }
+
+    /// The server that it learns from, or else `itself`.
+    pub(super) fn leader_or(&self, itself: HostId) -> HostId {
+        self.leader.map_or(itself, |(leader, _)| leader)
     }
 }
 
@@ -201,6 +205,7 @@ impl Site {
             let program = if host.runs_apache { "Apache" } else { "zkd" };
             format!("{} starts {program} at {last:?}", site.name(id))
         });
+        self.note_voters(id);
         self.risk_early_crash(id);
     }
 
@@ -210,7 +215,8 @@ impl Site {
         if zxid > process.watch.committed && process.storage.file_queue.is_empty() {
             process.watch.committed = zxid;
             let (boot, errors) = (self.hosts[host].boots, self.hosts[host].volume.disk.errors());
-            self.after(ms(1300), Event::Remembered { host, boot, zxid, errors });
+            let companions = self.companions_at(host, zxid);
+            self.after(ms(1300), Event::Remembered { host, boot, zxid, errors, companions });
         }
     }
 
@@ -243,6 +249,8 @@ impl Site {
         let has_forgotten = self.ledger.has_forgotten(&self.hosts[learner], lineage);
         self.process(leader).watch.has_forgetful_learner |= may_count && has_forgotten;
         self.process(leader).watch.learners.push(learner);
+        let (id, is_empty) = (self.hosts[learner].id, self.is_empty(learner));
+        *self.process(leader).watch.seen.came_empty.entry(id).or_insert(true) &= is_empty;
     }
 
     pub(super) fn acknowledged(&mut self, host: HostId, number: WriteNumber) {
@@ -285,8 +293,9 @@ impl Site {
                 process.watch.leader = None;
                 process.watch.has_forgetful_learner = false;
                 process.watch.learners.clear();
+                process.watch.seen.came_empty.clear();
             }
-            Output::Dial { .. } => self.note_kept(host),
+            Output::Dial { .. } | Output::ElectionStarted => self.note_kept(host),
             Output::Append(_) if is_standalone && process.watch.has_written_alone => {}
             Output::Append(_) if is_standalone => {
                 process.watch.has_written_alone = true;
@@ -304,6 +313,11 @@ impl Site {
             Output::RoleStatus(status) if status.serves && !process.status.serves => self.begins_to_serve(host, status),
             _ => {}
         }
+    }
+
+    /// The acknowledged writes that a server knows to be committed.
+    pub(super) fn kept_at(&self, host: HostId) -> Writes {
+        self.hosts[host].volume.descent.kept.clone()
     }
 
     fn note_kept(&mut self, host: HostId) {
@@ -338,37 +352,22 @@ impl Site {
         }
     }
 
-    /// A leader lacks an acknowledged write only if its quorum has a server whose copy the operator has destroyed or set back.
+    /// A leader lacks an acknowledged write only if its quorum has a server whose copy the operator has destroyed or set back,
+    /// and it cannot know that, or if the operator has accepted the loss.
     fn claim_epoch(&mut self, host: HostId) {
         let lineage = self.hosts[host].volume.descent.lineage;
         let is_forgetful =
             self.process(host).watch.has_forgetful_learner || self.ledger.has_forgotten(&self.hosts[host], lineage);
         // Apache requires no quorum of the earlier voters.
         let is_unguarded = self.plan.has_apache && !self.is_in_order;
-        let Some(lineage) = lineage.filter(|_| !is_forgetful && !is_unguarded) else { return self.fork_lineage(host) };
-        if self.is_second_half(host, lineage) {
+        let owed = lineage.map(|lineage| self.ledger.lineages[lineage].acknowledged.clone()).unwrap_or_default();
+        let lost = &owed - &self.writes_at(host);
+        if lineage.is_none() || is_forgetful || is_unguarded || self.hosts[host].volume.descent.past.has_consent {
+            self.check_loss_is_unknowable(host, &lost);
             return self.fork_lineage(host);
         }
-        let lost = &self.ledger.lineages[lineage].acknowledged - &self.writes_at(host);
         let is_excused = lost.is_empty() || self.is_overtaken(host, &lost);
         assert!(is_excused, "[lost write] {} leads without the writes {lost:?}", self.name(host));
-    }
-
-    /// Whether the operator has given both halves of some voters entries without the other, and the other half has led already.
-    /// They are two ensembles then, and neither owes the later writes of the other (assumption A8).
-    fn is_second_half(&mut self, leader: HostId, lineage: LineageId) -> bool {
-        let Some(members) = self.process(leader).membership.clone() else { return false };
-        let halves = &mut self.ledger.lineages[lineage].halves;
-        let mut is_second = false;
-        for earlier in members.earlier() {
-            let (kept, removed): (BTreeSet<_>, BTreeSet<_>) =
-                earlier.voters().partition(|sid| members.committed().is_voter(*sid));
-            if kept.len() == removed.len() {
-                is_second |= halves.iter().any(|first| first.kept == removed && first.removed == kept);
-                halves.push(Half { kept, removed });
-            }
-        }
-        is_second
     }
 
     /// Whether a learner has got these writes from a later leader after it had accepted this one's epoch. Its acknowledgement of the
@@ -384,6 +383,7 @@ impl Site {
 
     fn begins_to_serve(&mut self, host: HostId, status: &RoleStatus) {
         let leader = self.process(host).watch.leader.map(|(leader, _)| leader);
+        self.check_consent(host, leader.filter(|_| status.mode != Mode::Leader));
         let involves_apache = [Some(host), leader].into_iter().flatten().any(|one| self.hosts[one].runs_apache);
         self.hosts[host].volume.descent.lacks_marks |= involves_apache;
         let broken = self.discarded_writes(host).or_else(|| self.other_history(host, leader?, status));

@@ -1,9 +1,8 @@
 //! The opposite error: after the moves in the manual, an ensemble serves. After any others it serves too, once the operator has
 //! corrected its files and has done what its servers say.
 
-use zkd_core::database::storage::Dir;
+use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
 use zkd_core::files::survivors::is_recovered;
-use zkd_core::replication::zab::Ensemble;
 
 use super::Site;
 use super::files::ZOO_CFG;
@@ -48,7 +47,7 @@ impl Site {
     }
 
     /// Why a server does not serve, in its own words.
-    fn complaint(&self, host: HostId) -> String {
+    pub(super) fn complaint(&self, host: HostId) -> String {
         let running = self.hosts[host].process.as_ref().map(|process| process.status.no_service.clone());
         running.unwrap_or_else(|| self.hosts[host].exit_message.clone()).unwrap_or_default()
     }
@@ -141,7 +140,7 @@ impl Site {
             if !self.resynchronise_diverged(members) && !self.answer_doubt(group, Meaning::EntriesAreRight) {
                 self.restart_those_that_wait(members);
                 self.empty_latecomers(members);
-                self.mend_damaged_majority(group, members);
+                self.accept_one_loss(members);
             }
         }
         panic!("[service] the operator has done what the servers say, but {}", self.describe(members));
@@ -155,6 +154,9 @@ impl Site {
         let Some(host) = members.iter().copied().find(refuses) else {
             return false;
         };
+        if self.accept_loss(host, &self.complaint(host)) {
+            return true;
+        }
         self.say(|site| format!("{} is resynchronised", site.name(host)));
         self.counts.commands += 1;
         self.kill(host);
@@ -188,47 +190,34 @@ impl Site {
         self.start_each(members);
     }
 
-    /// The manual's remedy if the intact voters are no quorum: a damaged one starts empty, with the marker `initialize`. A copy of
-    /// the logs alone is damaged if a power cut has left a hole in them.
-    fn mend_damaged_majority(&mut self, group: usize, members: &[HostId]) {
-        let voters = self.groups[group].entries.voters();
-        let mut damaged = members.to_vec();
-        damaged.retain(|host| voters.contains(&self.hosts[*host].id));
-        damaged.retain(|host| self.complaint(*host).contains("the database here is damaged"));
-        if 2 * damaged.len() < voters.len() {
-            return;
-        }
-        let host = damaged[0];
-        self.say(|site| format!("{} starts empty", site.name(host)));
-        self.counts.commands += 1;
-        self.kill(host);
-        let empty = self.empty_volume();
-        empty.disk.create(Dir::DataRoot, "initialize").expect("a disk that works");
-        self.install_volume(host, empty);
-        self.start(host);
+    /// All members run, so no remedy is left but to accept a loss. The operator begins where the least is given up.
+    fn accept_one_loss(&mut self, members: &[HostId]) {
+        let mut hosts = members.to_vec();
+        self.random.shuffle(&mut hosts);
+        hosts.sort_by_key(|host| !self.complaint(*host).contains("this server does not lead"));
+        hosts.into_iter().any(|host| !self.serves(host) && self.accept_loss(host, &self.complaint(host)));
     }
 
     /// Runs the command that a member prints for this meaning. Returns whether one does.
     fn answer_doubt(&mut self, group: usize, meaning: Meaning) -> bool {
-        let program = match meaning {
-            Meaning::EntriesAreRight | Meaning::CopiesDiffer => "zkd recover --config",
-            Meaning::EntriesAreOutdated => "sed",
-        };
-        let members = self.members_of(group);
-        let printed = members.iter().find_map(|host| Some((*host, command_in(&self.complaint(*host), program)?)));
+        let mut doubting = self.members_of(group);
+        if meaning != Meaning::EntriesAreOutdated {
+            doubting.retain(|host| self.complaint(*host).contains("the server.N entries give no vote"));
+            let history = |host: &HostId| {
+                let current = read_epoch(&self.hosts[*host].volume.disk.copy(), EpochFile::Current).ok().flatten();
+                (current, self.hosts[*host].process.as_ref().map(|process| process.storage.database.read().last_zxid()))
+            };
+            let Some(newest) = doubting.into_iter().max_by_key(history) else { return false };
+            self.groups[group].owed = &self.groups[group].owed & &self.writes_at(newest);
+            return self.accept_loss(newest, &self.complaint(newest));
+        }
+        let printed = doubting.iter().find_map(|host| Some((*host, command_in(&self.complaint(*host), "sed")?)));
         let Some((host, words)) = printed else { return false };
         self.say(|site| format!("{} runs {}", site.name(host), words.join(" ")));
         self.counts.commands += 1;
-        let stopped = if meaning == Meaning::EntriesAreOutdated { vec![host] } else { members };
-        stopped.iter().for_each(|host| self.kill(*host));
-        match meaning {
-            Meaning::EntriesAreRight | Meaning::CopiesDiffer => {
-                let lines: Vec<_> = values(&words, "--member").map(|entry| format!("server.{entry}")).collect();
-                self.recover(group, &[host], Some(Ensemble::parse(&lines.join("\n")).expect("valid members")));
-            }
-            Meaning::EntriesAreOutdated => self.sed(host, &words),
-        }
-        self.start_each(&stopped);
+        self.kill(host);
+        self.sed(host, &words);
+        self.start(host);
         true
     }
 

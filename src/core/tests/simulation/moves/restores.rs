@@ -147,6 +147,8 @@ impl Site {
         }
         let mut volume = Volume { disk, ..self.empty_volume() };
         volume.descent.lacks_marks = true;
+        volume.descent.past.restored_in = Some(self.counts.moves);
+        volume.descent.past.is_fresh_restore = true;
         self.install_volume(host, volume);
     }
 }

@@ -83,14 +83,21 @@ fn is_majority(voters: &[i64], is_in: impl Fn(i64) -> bool) -> bool {
     voters.iter().filter(|id| is_in(**id)).count() > voters.len() / 2
 }
 
-/// Whether the setup breaks the assumption that servers keep what they have acknowledged: there is a quorum that has forgotten
-/// a write without knowing it.
+/// Whether a quorum can have forgotten a write, and none of its servers can know that: they are all empty, or all other voters that
+/// had the write are.
 fn has_forgetful_quorum(setup: &Setup) -> bool {
     let is_empty = |id| setup.data(id) == Some(Data::Empty);
-    let lacks_write = |id| is_empty(id) || setup.data(id) == Some(Data::Behind);
-    setup.old.iter().any(|id| is_empty(*id)) && is_majority(setup.old, lacks_write)
+    let may_have_write = |id: &i64| matches!(setup.data(*id), None | Some(Data::All | Data::LogLost));
+    is_majority(setup.old, is_empty)
         || is_majority(setup.new, is_empty)
         || setup.allowed.is_some_and(is_empty)
+        || !setup.old.iter().any(may_have_write)
+}
+
+/// Whether the voters that are empty now and those that do not take part can have been a quorum. A leader then waits.
+fn may_hide_writes(setup: &Setup, voters: &[i64], takes_part: impl Fn(i64) -> bool) -> bool {
+    let has_forgotten = |id| setup.old.contains(&id) && setup.data(id) == Some(Data::Empty);
+    !voters.iter().all(|id| takes_part(*id)) && is_majority(voters, |id| !takes_part(id) || has_forgotten(id))
 }
 
 /// Safety. No server destroys an acknowledged write, whatever the others have lost, and it stays in the tree of one that has had the
@@ -121,7 +128,9 @@ fn must_recover(setup: &Setup) -> bool {
         let can_vote = |other| setup.data(other).is_some_and(|data| data > Data::LogLost) && setup.data(other) <= own;
         let passes_on = |other, relay| is_voter_at(other, relay) && can_vote(relay) && is_voter_at(relay, id);
         let can_follow = |other| can_vote(other) && setup.ids().any(|relay| passes_on(other, relay));
-        let has_quorums = [setup.old, setup.voters(id)].iter().all(|voters| is_majority(voters, can_follow));
+        let has_quorums = [setup.old, setup.voters(id)]
+            .iter()
+            .all(|voters| is_majority(voters, can_follow) && !may_hide_writes(setup, voters, can_follow));
         // Empty servers that have begun a history give way only to one of their own voters.
         let is_known = |other| setup.data(other) != Some(Data::Empty) || setup.voters(other).contains(&id);
         own >= Some(Data::Behind)
