@@ -20,7 +20,7 @@ use zkd_core::files::suspect_tree;
 use zkd_core::metrics::Warning;
 use zkd_core::replication::peer::DatabaseLoader;
 use zkd_core::replication::zab::EnsembleRecord;
-use zkd_core::wire::ids::{Epoch, SessionId, Zxid};
+use zkd_core::wire::ids::{SessionId, Zxid};
 use zkd_io::disk::{OpenError, ReadOnlyDisk};
 use zkd_server::node::{ServerSettings, recovery_advice};
 
@@ -154,7 +154,7 @@ fn check_data(
         open_epochs(&disk, recovered.last_zxid)?;
     } else if let Some(epoch) = epoch_as_member(
         &disk,
-        settings.my_id,
+        config.my_id,
         &database,
         recovered.last_zxid,
         EnsembleRecord::load(&disk)?.ok().as_ref(),
