@@ -8,8 +8,8 @@ use tracing::warn;
 use super::empty_database::note_initialized;
 use super::former_member::epoch_as_member;
 use super::load::{epoch_damage, recover_or_repair, remains_of};
+use super::log_tail::has_room_for_tail;
 use super::obstacles::{Obstacle, SavedDatabase};
-use super::set_aside::has_room;
 use super::{FilesConfig, ServerDisk, StartError, VERSION_DIR, suspect_tree};
 use crate::database::pipeline::Database;
 use crate::database::storage::Dir;
@@ -75,7 +75,7 @@ impl<'a, D: ServerDisk> Inspector<'a, D> {
 
     /// Loads the database, and gives up what the operator has accepted to lose.
     pub(super) fn load(&mut self, loader: &mut DatabaseLoader) -> Result<Inspection, StartError> {
-        self.options.may_keep_tail = has_room(self.disk, Dir::Logs).map_err(RecoveryError::Io)?;
+        self.options.may_keep_tail = has_room_for_tail(self.disk).map_err(RecoveryError::Io)?;
         let Attempt { outcome, obstacle } = self.attempt(loader)?;
         // A member learns only from a leader that its history has diverged, so it had named this loss before the restart.
         let history = match &outcome {

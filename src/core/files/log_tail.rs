@@ -5,7 +5,8 @@
 
 use std::io::{self, Read};
 
-use super::set_aside::DISCARDED_PREFIX;
+use super::ServerDisk;
+use super::set_aside::{DISCARDED_PREFIX, has_room};
 use crate::database::storage::log_files::{Tail, TailKind};
 use crate::database::storage::recovery::RecoveryError;
 use crate::database::storage::txn_log::HEADER_LENGTH;
@@ -13,6 +14,11 @@ use crate::database::storage::{Dir, Disk};
 
 /// How many bytes are read at once.
 const BLOCK_BYTES: usize = 64 << 10;
+
+/// Whether the end of another log may be kept. These have their own bound, so that a kept database prevents no start after a power cut.
+pub(super) fn has_room_for_tail(disk: &impl ServerDisk) -> io::Result<bool> {
+    has_room(disk, Dir::Logs, &format!("{DISCARDED_PREFIX}log."))
+}
 
 impl Tail {
     /// Its good records must go too: the server will use their zxids for other txns.

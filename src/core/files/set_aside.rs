@@ -138,7 +138,7 @@ pub(super) fn keep_for_good(
         return Ok(());
     }
     for dir in [Dir::Logs, Dir::Snapshots] {
-        if zxid.is_some() && !has_room(disk, dir)? {
+        if zxid.is_some() && !has_room(disk, dir, DISCARDED_PREFIX)? {
             let files = disk.describe(dir, &format!("{DISCARDED_PREFIX}*"));
             let reason = format!(
                 "{files} take a tenth of the volume, and may be the only copy of some writes; move them to a safe place"
@@ -227,10 +227,11 @@ fn copy_txns_after(disk: &dyn Disk, file: LogFile, zxid: Zxid, to: &dyn Disk) ->
     Ok(is_whole)
 }
 
-/// Whether `discarded.*` in `dir` are below their bound. What is added then may pass it, so that one database always fits.
-pub(super) fn has_room(disk: &impl ServerDisk, dir: Dir) -> io::Result<bool> {
+/// Whether the files and directories with this prefix are below their bound. What is added then may pass it, so that one database
+/// always fits.
+pub(super) fn has_room(disk: &impl ServerDisk, dir: Dir, prefix: &str) -> io::Result<bool> {
     let mut bytes = 0;
-    for name in disk.names(dir)?.iter().filter(|name| name.starts_with(DISCARDED_PREFIX)) {
+    for name in disk.names(dir)?.iter().filter(|name| name.starts_with(prefix)) {
         // The operator may be moving them away.
         let size =
             if DISCARDED.time_of(name).is_some() { size_of_directory(disk, dir, name) } else { disk.size(dir, name) };

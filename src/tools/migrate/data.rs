@@ -152,13 +152,9 @@ fn check_data(
     }
     if settings.ensemble.is_some() {
         open_epochs(&disk, recovered.last_zxid)?;
-    } else if let Some(epoch) = epoch_as_member(
-        &disk,
-        config.my_id,
-        &database,
-        recovered.last_zxid,
-        EnsembleRecord::load(&disk)?.ok().as_ref(),
-    ) {
+    } else if let Some(epoch) =
+        epoch_as_member(&disk, config.my_id, &database, recovered.last_zxid, EnsembleRecord::load(&disk)?.ok().as_ref())
+    {
         report.problems.push(format!(
             "this configuration is for a standalone server, but {} has the data of a member of an ensemble (currentEpoch is \
              {epoch}). If this server is still a member, its server.N entries are missing: add them. If it is meant to run alone, \

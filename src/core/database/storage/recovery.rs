@@ -271,7 +271,7 @@ pub enum RecoveryError {
     NoDatabase,
     /// The end of a log would have to be kept, and the files that were kept earlier have reached their limit.
     #[error(
-        "the end of {log} has to be cut off and kept, but the files discarded.* take a tenth of the volume already"
+        "the end of {log} has to be cut off and kept, but the files discarded.log.* take a tenth of the volume already"
     )]
     NoRoom {
         /// The name of the log.

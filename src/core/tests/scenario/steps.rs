@@ -232,6 +232,7 @@ impl World {
             ["accept", "the", "loss", "on", id] => {
                 let name = self.named_losses.get(&node(id)?).ok_or("it has named no loss")?;
                 follow_step(&self.disk(node(id)?), &format!("`echo {name} > initialize`"));
+                self.judge.damaged.insert(node(id)?);
             }
             ["initialize", id] => {
                 let disk = self.disk(node(id)?);

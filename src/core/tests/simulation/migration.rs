@@ -12,7 +12,8 @@ use super::support::disk::SimDisk;
 use super::world::World;
 
 /// Parts of the names of the files that Apache uses too, or that no server reads.
-const STAYING: [&str; 6] = ["snapshot.", "log.", "currentEpoch", "acceptedEpoch", "damaged.", "discarded."];
+const STAYING: [&str; 7] =
+    ["snapshot.", "log.", "currentEpoch", "acceptedEpoch", "damaged.", "truncated.", "discarded."];
 
 type ZkdFiles = Vec<(Dir, String, Vec<u8>)>;
 

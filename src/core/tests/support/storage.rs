@@ -84,7 +84,7 @@ impl Storage {
     }
 }
 
-/// Starts a standalone server with the default settings, on a copy of a disk. It may be a member's.
+/// Starts a standalone server with the default settings, on a copy of a disk. It may be a member's, or have a wrong tree.
 pub(crate) fn try_start(disk: &SimDisk) -> Result<Storage, String> {
     let config = FilesConfig::new(&Arc::default(), None, Arc::default(), 0);
     let now = Now { instant: Instant::ORIGIN, wall: WallTime::UNIX_EPOCH };
@@ -94,13 +94,16 @@ pub(crate) fn try_start(disk: &SimDisk) -> Result<Storage, String> {
         let _silence = tracing::subscriber::set_default(NoSubscriber::new());
         Storage::start(&disk, config.clone(), LogFiles::Exact, now).map(|(storage, ..)| storage)
     };
-    match start() {
-        Err(refusal) if refusal.contains("makes this server standalone") => {
-            follow_step(&disk, &refusal);
-            start()
+    let mut started = start();
+    for cause in ["makes this server standalone", "does not have the digest"] {
+        if let Err(refusal) = &started
+            && refusal.contains(cause)
+        {
+            follow_step(&disk, refusal);
+            started = start();
         }
-        started => started,
     }
+    started
 }
 
 /// A database as it is written to snapshot files and sent to learners.

@@ -43,8 +43,8 @@ pub(super) struct Dialling {
 impl Dialling {
     /// Chooses the candidates. The first attempt needs a call of [`Dialling::dial`].
     pub(super) fn begin(peer: &mut PeerState, now: Now, leader: Sid) -> Self {
-        let config = peer.quorum();
-        let wants_master = config.observer_master_port.is_some() && peer.observes();
+        let has_later_epoch = std::mem::take(&mut peer.has_later_epoch);
+        let wants_master = peer.quorum().observer_master_port.is_some() && peer.observes() && !has_later_epoch;
         // Any follower may be an observer master. If the leader is the only voter, there is none, and observers learn from the
         // leader.
         let mut masters = Vec::new();

@@ -523,6 +523,7 @@ impl Learner {
         let number = epoch.number;
         let accepted = peer.epochs.accepted;
         if number < accepted {
+            peer.has_later_epoch = self.dialling.target() != self.leader;
             let reason = format!(
                 "the leader's epoch {number} is older than the accepted epoch {accepted}; if the other members were emptied or \
                  rolled back, this server may have the only copy of some data: save its files before you resynchronise it"

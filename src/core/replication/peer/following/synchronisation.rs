@@ -244,7 +244,7 @@ impl Learner {
         if peer.doubts_origin(epoch.history.as_ref()) {
             return self.ask_for_snapshot(peer, now, UNKNOWN_ORIGIN);
         }
-        peer.keep_txns_in_doubt(zxid, epoch.history.as_ref());
+        peer.keep_txns_in_doubt(zxid, epoch.history.as_ref(), self.knows_voters_with_data);
         let synchronisation = Synchronisation::begin(std::mem::take(epoch), zxid);
         synchronisation.record_leader(peer);
         self.phase = LearnerPhase::Truncating(synchronisation);
@@ -297,9 +297,10 @@ impl Learner {
             return self.diverged(peer, leader);
         }
         let last = peer.last_in_files();
-        let is_tail_missing = load.last_zxid() < last || epochs.is_some_and(|leader| leader.went_on_without(last));
-        if is_tail_missing {
-            peer.keep_txns_in_doubt(peer.provenance.known_committed, epochs);
+        // An Apache leader does not tell where this server's last epoch has ended.
+        let is_later_epoch = load.last_zxid().epoch() > last.epoch();
+        if load.last_zxid() < last || epochs.map_or(is_later_epoch, |leader| leader.went_on_without(last)) {
+            peer.keep_txns_in_doubt(peer.provenance.known_committed, epochs, self.knows_voters_with_data);
         }
         peer.set_damaged_files_aside();
         peer.provenance.is_tree_copied = true;

@@ -338,8 +338,9 @@ impl PeerState {
     }
 
     /// L3: before this server gives up its txns after `zxid`, has them kept for good, unless they are known to be uncommitted. That
-    /// is known if it has told commits in its last epoch apart, and only zkd has led the same history since.
-    pub(crate) fn keep_txns_in_doubt(&mut self, zxid: Zxid, epochs: Option<&EpochHistory>) {
+    /// is known if it has told commits in its last epoch apart, only zkd has led the same history since, and the leader
+    /// follows rule L1.
+    pub(crate) fn keep_txns_in_doubt(&mut self, zxid: Zxid, epochs: Option<&EpochHistory>, leader_follows_l1: bool) {
         let last = self.last_in_files();
         let has_client_writes = self.provenance.remains.is_some() || !self.is_untouched();
         if !self.has_history() || !has_client_writes || last <= zxid {
@@ -351,7 +352,7 @@ impl PeerState {
             let mut later = leader.starts().iter().filter(|start| start.epoch > last.epoch());
             leader.agrees_at(committed, own) && later.all(|start| start.mark != 0)
         };
-        if committed.epoch() != last.epoch() || !epochs.is_some_and(has_vouched) {
+        if committed.epoch() != last.epoch() || !leader_follows_l1 || !epochs.is_some_and(has_vouched) {
             self.losses.is_keeping_txns = true;
             self.outbox.after_log(Output::Repair(RepairStep::KeepTxnsAfter(zxid)));
         }

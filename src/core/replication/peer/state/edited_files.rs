@@ -41,10 +41,12 @@ impl PeerState {
         self.publish_members(now);
     }
 
-    /// What this server gives up if it does without a quorum of the earlier voters; `None` if it requires none.
+    /// What this server gives up if it does without a quorum of the earlier voters; `None` if it requires none, or could not lead
+    /// anyway.
     pub(crate) fn loss_of_earlier_voters(&self) -> Option<Loss> {
         let membership = self.members.membership.as_ref()?;
-        if membership.earlier().is_empty() || self.provenance.state != HistoryState::Known {
+        let could_lead = self.provenance.state == HistoryState::Known && membership.committed().may_lead(self.me());
+        if membership.earlier().is_empty() || !could_lead {
             return None;
         }
         let earlier: BTreeSet<_> = membership.earlier().iter().flat_map(Ensemble::voters).collect();
@@ -177,7 +179,8 @@ impl PeerState {
         let membership = self.members.membership.as_ref()?;
         if !membership.can_reach_earlier_quorums() {
             let explanation = explain_missing_voters(&self.config_file(), membership)?;
-            return Some(format!("{explanation}. {}", self.losses.step_for(&self.loss_of_earlier_voters()?)));
+            let step = self.loss_of_earlier_voters().map(|loss| format!(". {}", self.losses.step_for(&loss)));
+            return Some(explanation + &step.unwrap_or_default());
         }
         self.why_told_members_are_unheeded()
     }
@@ -208,8 +211,8 @@ fn explain_missing_voters(file: &str, membership: &Membership) -> Option<String>
     };
     Some(format!(
         "the server.N entries give no vote to a majority of the voters recorded in this server's data ({}). Those may have newer \
-         writes, so this server elects no leader without them. If you are removing some of them, run those with their old entries \
-         until there is a leader. {other_meaning}. If this is a copy, or they are gone, go on from the server with the newest data",
+         writes, so this server elects no leader without them. If you are removing some of them, start those with their old entries \
+         until a remaining server leads, or remove fewer at a time. {other_meaning}. If this is a copy, or they are gone, go on from the server with the newest data",
         servers(in_data.voters())
     ))
 }

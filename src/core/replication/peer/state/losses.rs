@@ -170,7 +170,7 @@ impl PeerState {
             loss: Loss(format!("any writes after {last} that {forgetful} lost and only {absent} may have")),
             explanation: format!(
                 "{forgetful} had data and came back empty or with an older copy, so only {absent} may have the acknowledged writes \
-                 after {last}, and this server does not lead. Start {absent}, which loses nothing"
+                 after {last}, and this server does not lead. Start {absent} with intact files, which loses nothing"
             ),
         })
     }

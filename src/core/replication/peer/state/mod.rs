@@ -83,8 +83,10 @@ pub(super) struct PeerState {
     pub(super) pauses: Pauses,
     pub(super) detector: FailureDetector,
     pub(super) epochs: Epochs,
-    /// The newest epoch that a voter had accepted while this server led with an older one.
+    /// The newest epoch that a member had accepted while this server led with an older one.
     pub(super) promised: Epoch,
+    /// Whether this observer has refused an older epoch. It then tells the leader itself, which an observer master would not do.
+    pub(super) has_later_epoch: bool,
     /// The epoch of this server's last attempt to lead, if it was not claimed, and no other leader has offered it since.
     pub(super) unused_epoch: Option<Epoch>,
     /// How many epoch files are being written, and logs truncated. No new role begins before that is done.
@@ -139,6 +141,7 @@ impl PeerState {
             database,
             epochs,
             promised: 0,
+            has_later_epoch: false,
             unused_epoch: None,
             disk_work: 0,
             next_link: 0,

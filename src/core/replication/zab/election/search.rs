@@ -82,6 +82,8 @@ pub(super) struct LeaderSearch {
 #[derive(Debug)]
 struct Candidacy {
     is_withdrawn: bool,
+    /// Whether a better candidate stands, which then withdraws first.
+    has_better_rival: bool,
     /// The other voters that took part when this was last checked.
     participants: BTreeSet<Sid>,
     /// When a vote changed last.
@@ -196,6 +198,10 @@ impl LeaderSearch {
         let votes_for_itself = self.choice.is_some_and(|choice| choice.sid == context.me);
         let lacks_quorum = votes_for_itself && self.final_at.is_none();
         self.candidacy.schedule(now, lacks_quorum);
+        // This server cannot vote for a candidate that its entries lack. If the two withdrew together, neither would ever win.
+        self.candidacy.has_better_rival = self.heard.iter().any(|(sid, heard)| {
+            heard.is_voting() && heard.vote.leader == sid.0 && heard.vote.candidate() > self.choice
+        });
         self.send(context, now, vote, membership);
         elected.map(|leader| (leader, vote))
     }
@@ -397,6 +403,7 @@ impl Candidacy {
     fn new(now: Now, participants: BTreeSet<Sid>, context: &Context) -> Self {
         Self {
             is_withdrawn: false,
+            has_better_rival: false,
             participants,
             changed_at: now.instant,
             first_timeout: 2 * context.config.finalize_wait + context.grace(),
@@ -434,7 +441,7 @@ impl Candidacy {
     /// attempt. Candidates that cannot win may keep the votes changing for ever.
     fn next_change_at(&self) -> Option<Instant> {
         let timeout = self.retries.grow(self.first_timeout, CANDIDACY_TIMEOUT_MAX);
-        let wait = if self.is_withdrawn { 2 * timeout } else { timeout };
+        let wait = if self.is_withdrawn || self.has_better_rival { 2 * timeout } else { timeout };
         let attempts = self.participants.len() as u64 + 1;
         let votes_settled_at = self.changed_at + wait;
         let waits_since = self.waits_since?;

@@ -19,7 +19,7 @@ pub(super) struct Past {
     /// The voters with which the server has served for so long that no power cut may make it forget them.
     pub(super) companions: BTreeSet<Sid>,
     /// They have last served in an ensemble with another voter.
-    has_other_voter: bool,
+    pub(super) has_other_voter: bool,
     /// The move in which they, or those from which they were copied, were last restored or recovered.
     pub(super) restored_in: Option<u64>,
     /// They are as that command has written them.

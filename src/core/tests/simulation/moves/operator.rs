@@ -225,13 +225,21 @@ impl Site {
         observers.retain(|id| !voters.contains(id));
         self.random.shuffle(&mut voters);
         voters.truncate(observers.len());
-        if observers.is_empty() {
+        // A majority of the voters has to remain at each restart, and one of two is none.
+        let leaves_one_voter = self.groups[group].entries.voters().len() == 1;
+        if observers.is_empty() || (self.is_careful && leaves_one_voter) {
             return;
         }
         self.is_in_order &= !self.plan.has_apache;
         self.give_role(group, &observers, ServerRole::Participant);
         if self.is_careful {
             self.restart_with_entries(group, members);
+            let first = voters.pop().expect("a voter");
+            if !voters.is_empty() {
+                self.give_role(group, &voters, ServerRole::Observer);
+                self.restart_with_entries(group, members);
+            }
+            voters = vec![first];
         }
         self.give_role(group, &voters, ServerRole::Observer);
         self.restart_with_entries(group, members);

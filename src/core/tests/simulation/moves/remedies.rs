@@ -203,6 +203,7 @@ impl Site {
         let mut doubting = self.members_of(group);
         if meaning != Meaning::EntriesAreOutdated {
             doubting.retain(|host| self.complaint(*host).contains("the server.N entries give no vote"));
+            doubting.retain(|host| self.complaint(*host).contains("To accept the loss"));
             let history = |host: &HostId| {
                 let current = read_epoch(&self.hosts[*host].volume.disk.copy(), EpochFile::Current).ok().flatten();
                 (current, self.hosts[*host].process.as_ref().map(|process| process.storage.database.read().last_zxid()))

@@ -134,6 +134,8 @@ impl Site {
             let (after, files) = (found_at_start(&disk), disk.data_files());
             assert!(old_files.iter().all(|old| files.contains(old)), "[restore] {name} has lost an old file");
             if after == Ok((new.zxid, numbers(database))) {
+                let sessions = try_start(&disk).map(|storage| storage.database.read().sessions().len());
+                assert!(sessions == Ok(0) || before == after, "[restore] {name} lets old sessions go on");
                 let is_above_all = before.as_ref().map_or(true, |(zxid, _)| *zxid <= new.zxid);
                 assert!(is_above_all, "[restore] {name} goes back from {before:?} to {}", new.zxid);
                 // After an error, the operator may just start the server.

@@ -181,6 +181,8 @@ impl Site {
             for dir in [Dir::Snapshots, Dir::Logs] {
                 remove_files(&volume.disk, dir, |name| !name.starts_with("snapshot.") && !name.starts_with("log."));
             }
+            // These files alone are a backup, and no member's directory.
+            volume.descent.past.has_other_voter = false;
         }
         // Apache neither writes nor reads the record of the voters and the epochs.
         if copied == Copied::SnapshotsAndLogs || self.plan.has_apache {
