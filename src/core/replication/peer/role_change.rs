@@ -138,10 +138,11 @@ impl QuorumPeer {
         proof: &Proof,
         members: &Ensemble,
     ) -> Outcome {
+        self.state.note_config(from, proof, members);
         if self.state.is_foreign(heard.committed.as_ref()) {
             return Ok(());
         }
-        self.state.note_config(from, proof, members);
+        self.state.learn_hosts(from, proof, members);
         let Role::Looking { .. } = self.role else { return Ok(()) };
         let Some(election) = &mut self.election else { return Ok(()) };
         let is_news = self.state.adopt_members(now, from, proof, members);

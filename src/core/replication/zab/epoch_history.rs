@@ -217,7 +217,10 @@ impl EpochHistory {
     /// Whether the marks prove that the two histories began in different ensembles.
     #[must_use]
     pub fn is_foreign_to(&self, other: &Self) -> bool {
-        let has_all_marks = |epochs: &Self| epochs.ensemble_id().is_some() && !epochs.was_led_by_apache();
+        // A record that was lost begins again in the middle of the history.
+        let is_whole = |epochs: &Self| epochs.starts().first().is_some_and(|first| first.after == Zxid::ZERO);
+        let has_all_marks =
+            |epochs: &Self| is_whole(epochs) && epochs.ensemble_id().is_some() && !epochs.was_led_by_apache();
         has_all_marks(self) && has_all_marks(other) && !self.has_common_epoch(other)
     }
 

@@ -108,6 +108,11 @@ impl World {
             server.disk.cancel_trouble();
             remove_files(&server.disk, Dir::Snapshots, |name| name.starts_with("snapshot."));
             remove_files(&server.disk, Dir::Logs, |name| name.starts_with("log."));
+            for file in [EpochFile::Current, EpochFile::Accepted] {
+                if read_epoch(&*server.disk, file).is_err() {
+                    remove_files(&server.disk, Dir::Snapshots, |name| name == file.name());
+                }
+            }
             server.autocreate = false;
         }
         server.is_lost = true;

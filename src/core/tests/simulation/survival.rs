@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
 use zkd_core::replication::peer::Mode;
 use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
 use zkd_core::wire::ids::Sid;
@@ -150,11 +151,20 @@ impl World {
             }
         }
         // A voter that has forgotten its data cannot stand in for the ones that are down.
-        let may_hide_writes = |members: &Ensemble| {
-            let has_forgotten = |sid| self.recovering == Some(node_of(sid));
-            !members.voters().all(votes) && members.is_quorum(|sid| !votes(sid) || has_forgotten(sid))
+        // Apache and earlier releases do not tell which voters have had data, so beside them each empty one may have.
+        let is_mixed = self.plan.older_peers.is_some() || self.plan.apache_nodes.is_some();
+        let has_joined = |node: usize| {
+            read_epoch(&self.servers[node].disk.copy(), EpochFile::Current).is_ok_and(|epoch| epoch > Some(0))
         };
-        if self.recovering.is_some() && configurations.iter().any(may_hide_writes) {
+        let may_look_emptied = |node| is_mixed && !has_joined(node) && survivors.iter().any(|other| has_joined(*other));
+        let has_forgotten = |sid| self.recovering == Some(node_of(sid)) || may_look_emptied(node_of(sid));
+        let may_hide_writes = |members: &Ensemble| {
+            let is_one_forgetful = members.voters().any(|sid| votes(sid) && has_forgotten(sid));
+            is_one_forgetful
+                && !members.voters().all(votes)
+                && members.is_quorum(|sid| !votes(sid) || has_forgotten(sid))
+        };
+        if configurations.iter().any(may_hide_writes) {
             return false;
         }
         has_data && !survivors.is_empty() && configurations.iter().all(|members| self.is_quorum(members, votes))

@@ -94,16 +94,16 @@ pub(crate) fn try_start(disk: &SimDisk) -> Result<Storage, String> {
         let _silence = tracing::subscriber::set_default(NoSubscriber::new());
         Storage::start(&disk, config.clone(), LogFiles::Exact, now).map(|(storage, ..)| storage)
     };
-    let mut started = start();
-    for cause in ["makes this server standalone", "does not have the digest"] {
-        if let Err(refusal) = &started
-            && refusal.contains(cause)
-        {
-            follow_step(&disk, refusal);
-            started = start();
+    loop {
+        match start() {
+            Err(refusal)
+                if refusal.contains("makes this server standalone") || refusal.contains("does not have the digest") =>
+            {
+                follow_step(&disk, &refusal);
+            }
+            started => return started,
         }
     }
-    started
 }
 
 /// A database as it is written to snapshot files and sent to learners.

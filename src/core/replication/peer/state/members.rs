@@ -8,6 +8,7 @@ use tracing::{info, warn};
 
 use super::{OracleAnswer, PeerState};
 use crate::config::{ServerAddress, ServerSpec};
+use crate::database::storage::consent::Loss;
 use crate::events::Event;
 use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
@@ -227,7 +228,7 @@ impl PeerState {
         true
     }
 
-    /// Notes the active configuration of another server. With `reconfigEnabled`, also learns the hosts in it.
+    /// Notes the active configuration of another server.
     pub(crate) fn note_config(&mut self, from: Sid, proof: &Proof, members: &Ensemble) {
         if proof.standing(from, self.membership()) == Standing::OtherHost {
             return;
@@ -235,6 +236,10 @@ impl PeerState {
         if self.members.active_at.get(&from) != Some(members) {
             self.members.active_at.insert(from, members.clone());
         }
+    }
+
+    /// With `reconfigEnabled`: learns the hosts in the active configuration of another server.
+    pub(crate) fn learn_hosts(&mut self, from: Sid, proof: &Proof, members: &Ensemble) {
         if !self.reconfigures() || !proof.may_announce_members(from, self.me(), self.membership()) {
             return;
         }
@@ -260,7 +265,8 @@ impl PeerState {
         }
         Some(format!(
             "the leader's configuration {of_leader:x} is older than this server's {own:x}; if the other members were emptied or \
-             rolled back, this server may have the only copy of some data: save its files before you resynchronise it"
+             rolled back, this server may have the only copy of some data: run `zkd recover` here to keep them. {}",
+            self.losses.step_for(&Loss::of_history(self.last_in_files()))
         ))
     }
 

@@ -50,7 +50,8 @@ impl Site {
         follow_step(&volume.disk, refusal);
         volume.descent.past.has_consent = true;
         // A member with a diverged history gives up all of it.
-        if refusal.contains("diverged histories") || refusal.contains("is damaged") || refusal.contains("are missing") {
+        let causes = ["diverged histories", "the only copy of some data", "is damaged", "are missing"];
+        if causes.iter().any(|cause| refusal.contains(cause)) {
             volume.descent.disown();
             volume.descent.past = Past { has_consent: true, ..Past::default() };
             self.install_volume(host, volume);

@@ -149,7 +149,9 @@ impl Site {
     /// Gives up the data of a member that refuses its leader. Returns whether there is one.
     fn resynchronise_diverged(&mut self, members: &[HostId]) -> bool {
         let refuses = |host: &HostId| {
-            ["diverged histories", "resynchronise"].iter().any(|words| self.complaint(*host).contains(words))
+            ["diverged histories", "the only copy of some data"]
+                .iter()
+                .any(|words| self.complaint(*host).contains(words))
         };
         let Some(host) = members.iter().copied().find(refuses) else {
             return false;
