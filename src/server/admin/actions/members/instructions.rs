@@ -4,6 +4,7 @@ use zkd_core::config::ServerSpec;
 use zkd_core::operations::health::{Liveness, failures_tolerated};
 use zkd_core::operations::member_change::{MemberChange, entries, host_of, id_list};
 use zkd_core::replication::zab::Ensemble;
+use zkd_core::shell_word::quoted;
 use zkd_core::wire::ids::Sid;
 
 /// How to start `new`, with these `lines` in its zoo.cfg.
@@ -43,12 +44,26 @@ pub(super) fn afterwards(change: &MemberChange, before: &Ensemble, live: &Livene
 /// The steps of a rolling change of the `server.N` entries.
 pub(super) fn static_steps(change: &MemberChange, current: &Ensemble, live: &Liveness) -> Vec<String> {
     let next = change.applied_to(current);
+    // Until a leader has the new entries, a majority of the old voters is required. With one or two, that includes the one that leaves.
+    let needed = change.leaving.filter(|_| !current.is_quorum(|sid| next.is_voter(sid)));
+    if let Some(Sid(old)) = needed
+        && let Some(new) = change.joining.as_ref().filter(|new| new.id != old)
+    {
+        return add_then_remove(new, old);
+    }
     let new = change.joining.as_ref().filter(|new| current.server(Sid(new.id)).is_none() || change.moves_id(current));
     let mut staying: Vec<_> = next.servers().filter(|(sid, _)| new.is_none_or(|new| new.id != sid.0)).collect();
     let (old, mut steps) = (retired(change, current), Vec::new());
     let mut leader = live.leader;
+    if let Some(Sid(id)) = needed.filter(|sid| !live.is_running(*sid)) {
+        steps.push(format!(
+            "Start server {id} with its present zoo.cfg: the remaining voter elects no leader without it. If its data are gone \
+             for good, skip this step; after the restart, `zkd status` then shows how to accept the loss."
+        ));
+    }
     // Members with the new entries would follow a leader that they do not list, and `zkd status` could not find it.
-    if let Some(leaving) = leader.filter(|leader| old.is_some_and(|old| old.id == leader.0)) {
+    if let Some(leaving) = leader.filter(|leader| needed == Some(*leader) || old.is_some_and(|old| old.id == leader.0))
+    {
         let may_lead = |sid: &Sid| current.is_voter(*sid) && next.is_voter(*sid) && live.following.contains(sid);
         if let Some(successor) = staying.iter().map(|(sid, _)| *sid).rfind(may_lead) {
             steps.push(format!("Run `zkd leader move {}`, because server {} is the leader.", successor.0, leaving.0));
@@ -56,7 +71,7 @@ pub(super) fn static_steps(change: &MemberChange, current: &Ensemble, live: &Liv
         }
     }
     // A member that is down comes first: once it is back, the others can restart with less risk.
-    staying.sort_by_key(|(sid, _)| (leader == Some(*sid), live.is_running(*sid)));
+    staying.sort_by_key(|(sid, _)| (needed == Some(*sid), leader == Some(*sid), live.is_running(*sid)));
     if let Some(old) = old.filter(|_| change.moves_id(current)) {
         steps.push(stop(old, live));
     }
@@ -98,12 +113,31 @@ pub(super) fn static_steps(change: &MemberChange, current: &Ensemble, live: &Liv
                 format!("Restart {name}. With so few voters up, the ensemble may have no quorum meanwhile. {wait}")
             }
         });
+        if let Some(Sid(old)) = needed.filter(|_| next.is_voter(*sid)) {
+            steps.push(format!(
+                "Keep server {old} running with its old server.N lines until `zkd status` shows server {id} as the leader. If \
+                 server {old} leads, run `zkd leader move {id}`."
+            ));
+        }
     }
     steps.extend(connection_strings(change, current));
     if let Some(old) = old.filter(|_| !change.moves_id(current)) {
         steps.push(stop(old, live));
     }
     steps
+}
+
+/// Splits a replacement that would not keep a majority of the old voters.
+fn add_then_remove(new: &ServerSpec, old: i64) -> Vec<String> {
+    let entry = format!("server.{}={new}", new.id);
+    vec![
+        format!(
+            "Without server {old}, too few of the present voters would remain for a quorum, so this takes two changes. Run \
+             `zkd member add {}`, and follow its steps.",
+            quoted(&entry)
+        ),
+        format!("Run `zkd member remove {old}`, and follow its steps."),
+    ]
 }
 
 fn stop(old: &ServerSpec, live: &Liveness) -> String {
@@ -173,6 +207,32 @@ mod tests {
             steps[0].starts_with("Run `zkd leader move 2`") && steps[4].contains("2 on b, the leader"),
             "{steps:#?}"
         );
+    }
+
+    /// The steps for a change of server 2, of two voters. It leads if it is up.
+    fn change_second_of_two(joining: Option<ServerSpec>, is_up: bool) -> Vec<String> {
+        let current = Ensemble::parse("server.1=a:1:2\nserver.2=b:1:2").unwrap();
+        let up = Liveness { leader: Some(Sid(2)), following: [Sid(1), Sid(2)].into(), ..Liveness::default() };
+        let live = if is_up { up } else { Liveness::default() };
+        static_steps(&MemberChange { leaving: Some(Sid(2)), joining }, &current, &live)
+    }
+
+    #[test]
+    fn one_of_two_voters_keeps_its_vote_until_the_other_leads() {
+        let removal = change_second_of_two(None, true);
+        let demotion = change_second_of_two(ServerSpec::parse(2, "b:1:2:observer"), true);
+        for (steps, last) in [(removal, "Stop the old server 2"), (demotion, "Restart server 2")] {
+            let position = |start| steps.iter().position(|step| step.starts_with(start)).expect(start);
+            let order = ["Run `zkd leader move 1`", "Restart server 1", "Keep server 2 running", last];
+            assert!(order.map(position).is_sorted(), "{steps:#?}");
+        }
+        assert!(change_second_of_two(None, false)[0].starts_with("Start server 2 with its present zoo.cfg"));
+    }
+
+    #[test]
+    fn one_of_two_voters_is_replaced_in_two_changes() {
+        let steps = change_second_of_two(ServerSpec::parse(3, "c:1:2"), true);
+        assert!(steps[0].contains("server.3=c:1:2") && steps[1].contains("`zkd member remove 2`"), "{steps:#?}");
     }
 
     #[test]
