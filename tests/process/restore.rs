@@ -14,7 +14,7 @@ use zkd_core::wire::proto::{Acl, AclBytes, ErrorCode, OPEN_ACL, OpCode, Perms, S
 use zkd_tools::common::offline::zoned_time;
 
 use crate::backup::with_admin;
-use crate::support::{Client, EPHEMERAL, Ensemble, Server, binary, eventually, succeed, zkd};
+use crate::support::{Client, EPHEMERAL, Ensemble, Server, binary, eventually, printed_step, run_step, succeed, zkd};
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("UTF-8")
@@ -389,7 +389,7 @@ fn an_ensemble_goes_on_with_the_disk_of_one_survivor() {
 }
 
 #[test]
-fn a_majority_that_was_skipped_undoes_the_restore_and_loses_no_write() {
+fn a_majority_that_was_skipped_undoes_the_restore_only_after_the_printed_step() {
     let mut ensemble = Ensemble::start(3, "");
     let all = [1, 2, 3].map(Sid);
     let mut client = ensemble[Sid(1)].connect();
@@ -403,8 +403,15 @@ fn a_majority_that_was_skipped_undoes_the_restore_and_loses_no_write() {
     let source = ensemble[Sid(1)].data_dir();
     let config = ensemble[Sid(1)].config_file();
     let said = succeed(&["restore", text(&source), "--zxid", &point, "--config", text(&config), "--force"]);
-    assert!(said.contains("they can undo the restore\n"), "{said}");
+    assert!(said.contains("the restored members refuse to follow them\n"), "{said}");
     all.into_iter().for_each(|sid| ensemble[sid].launch());
+    ensemble[Sid(2)].wait_until_serving();
+    let restored = &mut ensemble[Sid(1)];
+    let said = eventually("it refuses", || Some(restored.log()).filter(|log| log.contains("This server was restored")));
+    assert!(!zkd(&["status", &restored.client_address().to_string()]).status.success());
+    run_step(&printed_step(&said));
+    restored.kill();
+    restored.launch();
     for sid in all {
         eventually("the member has the later write", || {
             Client::connect(ensemble[sid].client_address()).ok()?.get("/later").ok()

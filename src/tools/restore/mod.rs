@@ -164,7 +164,7 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     if has_other_members {
         print_text(
             "restore every member to the same point before you start any: if the members that you skip are a majority, they \
-             can undo the restore\n",
+             go on without the restore, and the restored members refuse to follow them\n",
         );
         print_text(&format!("for each other member, run this with its own paths:\n  {command}\n"));
     }

@@ -130,6 +130,19 @@ impl Server {
         self.wait_until_serving();
     }
 
+    /// Starts the process, which must exit with an error instead of serving. Returns what it has logged.
+    #[track_caller]
+    pub(crate) fn refused_start(&mut self) -> String {
+        self.launch();
+        let ended = eventually("the server refuses to start", || {
+            assert_eq!(self.mode(), None, "the server has not refused to start");
+            self.process.as_mut().expect("running").try_wait().expect("a child")
+        });
+        self.process = None;
+        assert!(!ended.success());
+        self.log().split_off(self.earlier_log_bytes)
+    }
+
     /// Starts the process and waits for nothing.
     pub(crate) fn launch(&mut self) {
         self.launch_with(Command::new(binary()));
