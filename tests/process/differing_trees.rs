@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use zkd_core::wire::ids::Sid;
 
-use crate::support::{ADMIN_SERVER, Ensemble, Server, eventually, zkd};
+use crate::support::{ADMIN_SERVER, Ensemble, Server, eventually, printed_step, run_step, zkd};
 
 const ZNODES: i64 = 30;
 
@@ -108,7 +108,10 @@ fn the_steps_in_the_manual_keep_the_tree_that_the_leader_lacks() {
     assert!(!output(&["export", &last, "/"], true).expect("an export").contains("/right0"));
 
     output(&["leader", "move", "1", "--server", &first], true).expect("the leader moves");
-    fs::write(ensemble[Sid(1)].data_dir().join("version-2/acceptTree"), "").expect("writes");
+    run_step(&printed_step(&ensemble[Sid(1)].log()));
+    assert!(ensemble[Sid(1)].stop().success());
+    ensemble[Sid(1)].start();
+    eventually("the leader moves again", || output(&["leader", "move", "1", "--server", &first], true));
     ensemble[Sid(3)].kill();
     let data = ensemble[Sid(3)].data_dir();
     fs::rename(data.join("version-2"), data.join("saved")).expect("moves");

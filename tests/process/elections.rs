@@ -5,7 +5,7 @@ use std::fs;
 use zkd_core::wire::ids::{SessionId, Sid, Zxid};
 use zkd_core::wire::proto::{ErrorCode, PASSWORD_LENGTH};
 
-use crate::support::{Client, Ensemble, Server, eventually};
+use crate::support::{Client, Ensemble, Server, eventually, printed_step, run_step};
 
 #[test]
 fn a_client_that_has_seen_a_later_zxid_is_refused_with_a_log_message() {
@@ -70,15 +70,16 @@ fn a_member_that_has_written_as_a_standalone_server_does_not_rejoin() {
     let leader = ensemble.leader();
     let sid = ensemble.sids().find(|sid| *sid != leader).expect("a follower");
     ensemble[sid].connect().create("/common", "").expect("creates");
-    let (member, warning) = (&mut ensemble[sid], "this standalone server has the data of a member");
+    let member = &mut ensemble[sid];
     let as_member = fs::read(member.config_file()).expect("reads");
     member.stop();
     member.configure("");
+    run_step(&printed_step(&member.refused_start()));
     member.start();
     member.connect().create("/alone", "").expect("creates");
     member.stop();
+    // The history is its own now, so it needs no second step.
     member.start();
-    assert_eq!(member.log().matches(warning).count(), 1, "it warns until the history is its own: {}", member.log());
     member.stop();
 
     // The ensemble gives the same zxids to other txns, so a DIFF would fit.

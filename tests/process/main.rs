@@ -44,6 +44,7 @@ mod init_files;
 mod keytabs;
 mod large_reports;
 mod leader_move;
+mod losses;
 mod members;
 mod members_with_tls;
 mod metrics_https;

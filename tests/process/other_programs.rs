@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use zkd_core::wire::ids::Sid;
 use zkd_core::wire::proto::OpCode;
 
-use crate::support::{Client, Ensemble, Server, eventually, path_body, zkd};
+use crate::support::{Client, Ensemble, Server, eventually, path_body, printed_step, run_step, zkd};
 
 const WARNING: &str = "another program has removed";
 
@@ -145,6 +145,14 @@ fn backup_with(paths: &[&str]) -> Server {
     source
 }
 
+/// The restored files lack writes of the database that the server has saved, so the operator has to accept their loss.
+fn start_without_saved_database(server: &mut Server) {
+    let said = server.refused_start();
+    assert!(said.contains("version-2.saved."), "{said}");
+    run_step(&printed_step(&said));
+    server.start();
+}
+
 #[test]
 fn files_that_are_restored_before_a_restart_are_neither_undone_nor_mixed() {
     let backup = backup_with(&["/restored"]);
@@ -174,8 +182,7 @@ fn files_that_are_restored_before_a_restart_are_neither_undone_nor_mixed() {
         server.signal(Signal::CONT);
 
         assert_eq!(server.stop().code(), Some(16));
-        assert!(server.log().contains("version-2.saved."));
-        server.start();
+        start_without_saved_database(&mut server);
         let mut children = server.connect().children("/").expect("listed");
         children.sort();
         assert_eq!(children, ["restored", "zookeeper"]);
@@ -224,7 +231,7 @@ fn a_backup_that_is_mirrored_under_a_running_server_is_served_after_the_restart(
         assert!(server.log().contains("version-2.saved."));
         mirror(&of_logs, &logs);
 
-        server.start();
+        start_without_saved_database(&mut server);
         let mut children = server.connect().children("/").expect("listed");
         children.sort();
         assert_eq!(children, ["restored", "zookeeper"]);
@@ -351,6 +358,15 @@ fn a_tree_that_fails_its_digests_is_not_healthy_until_an_operator_accepts_it() {
         let status = zkd(&["status", &server.client_address().to_string()]);
         String::from_utf8_lossy(&status.stdout).contains("failed its digest check") && !status.status.success()
     };
+    let said = server.refused_start();
+    assert!(said.contains("does not have the digest that this server has logged"), "{said}");
+    fs::write(dir.join("acceptTree"), "").expect("writes");
+    assert_eq!(printed_step(&server.refused_start()), printed_step(&said), "the step of 0.6.0 accepts nothing");
+
+    // Without these records, the digests may be Apache's, which can be false.
+    for name in ["lastLoggedZxid", "flushedZxid", "digestMismatch"] {
+        let _may_not_exist = fs::remove_file(dir.join(name));
+    }
     server.start();
     assert!(is_reported(&server));
     server.connect().create("/hides-the-mismatch", "").expect("created");
@@ -359,8 +375,10 @@ fn a_tree_that_fails_its_digests_is_not_healthy_until_an_operator_accepts_it() {
     server.start();
     assert!(is_reported(&server));
 
-    fs::write(dir.join("acceptTree"), "").expect("writes");
-    wait_for_log(&server, "an operator has accepted the tree");
+    run_step(&printed_step(&server.log()));
+    server.kill();
+    server.start();
+    assert!(!is_reported(&server));
     server.kill();
     server.start();
     assert!(!is_reported(&server));

@@ -6,7 +6,7 @@ use std::fs;
 use zkd_core::wire::ids::Sid;
 use zkd_core::wire::proto::ErrorCode;
 
-use crate::support::{Ensemble, Server, eventually};
+use crate::support::{Ensemble, Server, eventually, printed_step, run_step};
 
 #[test]
 fn a_standalone_server_without_its_log_starts_only_after_the_operator_accepts_the_loss() {
@@ -31,7 +31,7 @@ fn a_standalone_server_without_its_log_starts_only_after_the_operator_accepts_th
     server.kill();
 
     server.configure("dataLogDir=other\n");
-    fs::write(&marker, "").expect("written");
+    run_step(&printed_step(&server.refused_start()));
     server.start();
     assert!(!marker.exists());
     assert_eq!(server.connect().get("/b").map(drop), Err(ErrorCode::NO_NODE));
@@ -94,7 +94,7 @@ fn two_members_that_lost_their_logs_do_not_elect_a_leader() {
     // The operator lets one of them vote with its remaining data. Then only the third member can lead, and no txn is
     // lost.
     ensemble[Sid(1)].kill();
-    fs::write(ensemble[Sid(1)].data_dir().join("initialize"), "").expect("written");
+    run_step(&printed_step(&ensemble[Sid(1)].log()));
     ensemble[Sid(1)].launch();
     ensemble[Sid(3)].launch();
     ensemble.sids().for_each(|sid| ensemble[sid].wait_until_serving());
