@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from support import program
+from support.consent import accept_refused_start
 from support.ensemble import Member, apache39, zkd
 from support.ports import reserve_port
 from support.reconfig_ensemble import ReconfigEnsemble, ReconfigMember, dynamic_file_in_use, keeping_config
@@ -30,7 +31,8 @@ from support.waiting import wait_until
 STATIC, ENABLED, RECONFIGURED = VARIANTS = ("static members", "reconfigEnabled", "after a reconfiguration")
 SERVES, REFUSES = "serves", "refuses"
 SETTINGS = {"tickTime": "500", "snapCount": "20", "skipACL": "yes", "preAllocSize": "64"}
-DOUBT = "give no vote to a quorum of the voters"
+DOUBT = "give no vote to a majority of the voters"
+ACCEPT_LOSS = "echo loss-"
 
 
 class Site:
@@ -151,7 +153,7 @@ class Outcome:
     """The members that the operator has asked for, and the command that says so if the servers refuse."""
 
     wanted: set[str]
-    command: str = "zkd recover"
+    command: str = ACCEPT_LOSS
     # What a standalone server has shown in /zookeeper/config on the way.
     shown_alone: frozenset[str] = frozenset()
 
@@ -239,6 +241,8 @@ def old_files_after_a_replaced_majority(site: Site) -> Outcome:
 def scale_down_and_up(site: Site) -> Outcome:
     alone, *others = site.members
     site.install(alone, [], standaloneEnabled="true")
+    if alone.server.name == "zkd":
+        accept_refused_start(alone.server, "those of a member of an ensemble")
     alone.launch()
     site.write(through=alone)
     shown_alone = entries_in((site.ensemble.tree(alone)["/zookeeper/config"][0] or b"").decode())
@@ -319,6 +323,7 @@ TABLE = (
     Row("put an old file back on one", old_file_on_one, zkd=SERVES, apache=SERVES),
     Row("put old files back on all", old_files_on_all, zkd=SERVES, apache=SERVES),
     Row("put old files back after most were replaced", old_files_after_a_replaced_majority, zkd=REFUSES, apache=REFUSES, variants=(RECONFIGURED,)),
+    # zkd serves alone only after the operator has accepted the loss of what the others may have.
     Row("scale down and up", scale_down_and_up, zkd=SERVES, apache=SERVES),
     Row("restore by hand", restore_by_hand, zkd=SERVES, apache=SERVES),
     Row("refresh another ensemble by hand", refresh_by_hand, zkd=SERVES, apache=SERVES, variants=(RECONFIGURED,)),
@@ -348,7 +353,7 @@ def end_refusal(site: Site, outcome: Outcome, binary: str) -> None:
     def is_in_status() -> bool:
         status = subprocess.run([binary, "status", "--server", config_file(first)], capture_output=True, text=True, check=False)
         outputs.append(status.stdout + status.stderr)
-        return status.returncode != 0 and all(part in outputs[-1] for part in (DOUBT, "`zkd recover", "`sed"))
+        return status.returncode != 0 and all(part in outputs[-1] for part in (DOUBT, f"`{ACCEPT_LOSS}", "`sed"))
 
     wait_until(is_in_status, lambda: f"zkd status says:\n{outputs[-1]}")
     assert set(site.ensemble.modes().values()) == {"looking"}, site.ensemble.modes()
@@ -361,8 +366,7 @@ def end_refusal(site: Site, outcome: Outcome, binary: str) -> None:
         for member in site.members:
             subprocess.run(command, shell=True, cwd=member.server.work, check=True)
     else:
-        said = subprocess.check_output(f"{command.replace('zkd', binary, 1)} --yes", shell=True, cwd=first.server.work, text=True)
-        assert "left out: server " in said, said
+        subprocess.run(command, shell=True, cwd=first.server.work, check=True)
     site.ensemble.launch()
 
 

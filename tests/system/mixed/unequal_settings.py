@@ -3,12 +3,12 @@
     tests/system/run mixed/unequal_settings.py --zkd target/release/zkd [--earlier PATH]
 
 One member has a higher jute.maxbuffer, as the leader and as a follower, and its client sends a write that the others would
-refuse. The others are this zkd, Apache, and with --earlier a zkd up to 0.5.0. Only this zkd can carry such a write.
+refuse. The others are this zkd, Apache, and with --earlier a zkd up to 0.5.0. Only this zkd can carry such a write. The others
+stop following a leader that has logged it. That leader must name the setting, and the ensemble must go on once it is raised.
 Then a leader lacks extendedTypesEnabled, and another one lacks reconfigEnabled.
 """
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -18,7 +18,6 @@ from support.codes import BAD_ARGUMENTS, TTL
 from support.comparisons import assert_equal
 from support.ensemble import Ensemble, Member, apache39, zkd
 from support.program import argument_parser
-from support.relays import RelayedEnsemble
 from support.request_bodies import create_body
 from support.waiting import wait_until
 
@@ -26,10 +25,8 @@ Kind = Callable[..., Any]
 
 HIGH_LIMIT = {"jute.maxbuffer": "4000000"}
 LARGE = bytes(3_000_000)
-# Three that fail at the large write, that of the others, and two to spare on a busy machine.
-NEW_EPOCHS_MAX = 6
 DEPARTURE = "the connection to the leader was lost"
-LEADER_GIVES_UP = "Timeout while waiting for epoch"
+ADVICE = "raise its jute.maxbuffer"
 DAY_MS = 86_400_000
 
 
@@ -47,91 +44,38 @@ def write_large(member: Member) -> int | None:
         return None
 
 
-def seconds_for_a_write(ensemble: Ensemble, member: Member) -> float:
-    began = time.monotonic()
-    ensemble.create_through(member, "/small")
-    return time.monotonic() - began
-
-
-def leader_has_higher_limit(own: Kind, other: Kind, carries: bool) -> str:
-    with Ensemble([other, other, with_settings(own, HIGH_LIMIT)]) as ensemble:
+def leader_has_higher_limit_than_zkd(own: Kind) -> str:
+    with Ensemble([own, own, with_settings(own, HIGH_LIMIT)]) as ensemble:
         ensemble.make_last_member_lead()
         epoch = ensemble[3].epoch()
-        with ThreadPoolExecutor() as pool:
-            large = pool.submit(write_large, ensemble[3])
-            pauses = [seconds_for_a_write(ensemble, ensemble[1])]
-            while not large.done():
-                pauses.append(seconds_for_a_write(ensemble, ensemble[1]))
-        outcome = large.result()
-        assert (outcome == 0) == carries, f"the large write has ended with {outcome}"
-        new_epochs = ensemble.wait_for_roles().epoch() - epoch
-        assert new_epochs <= (0 if carries else NEW_EPOCHS_MAX), f"the large write has cost {new_epochs} epochs"
+        assert_equal("the outcome of the large write", write_large(ensemble[3]), 0)
+        ensemble.create_through(ensemble[1], "/small")
+        assert_equal("the epoch after the large write", ensemble.wait_for_roles().epoch(), epoch)
         # A member with the lower limit must read its own log.
         ensemble[1].kill()
         ensemble[1].launch()
         ensemble.wait_for_roles()
-        assert_equal("whether the large znode exists", "/large" in ensemble.assert_same_trees(), carries)
-        return f"others cannot write for {max(pauses):.1f} s"
+        assert "/large" in ensemble.assert_same_trees(), "the large znode is gone"
+        return "the others carry the write"
 
 
-def elected_apache_loses_its_voter(own: Kind) -> str:
-    """While zkd stands aside, one Apache server elects the other and then looks for a leader again. A late notification can cause that.
-
-    Apache joins no leader that lacks a quorum, so the two would wait for each other until initLimit is over.
-    """
-    with RelayedEnsemble([apache39, apache39, with_settings(own, HIGH_LIMIT)]) as ensemble:
-        first, second, leader = ensemble
-        relays = [ensemble.relays[first, second], ensemble.relays[second, first]]
-
-        def failed_connections() -> int:
-            return sum(relay.failed_connections for relay in relays)
-
-        def timeouts() -> int:
-            return sum(member.log_text().count(LEADER_GIVES_UP) for member in (first, second))
-
+def leader_has_higher_limit_than_others(own: Kind, other: Kind) -> str:
+    with ThreadPoolExecutor() as pool, Ensemble([other, other, with_settings(own, HIGH_LIMIT)]) as ensemble:
+        *others, leader = ensemble
         ensemble.make_last_member_lead()
-        epoch = leader.epoch()
-        earlier_failures = failed_connections()
-        earlier_timeouts = timeouts()
-        for relay in relays:
-            relay.refuses = True
-        began = time.monotonic()
-        with ThreadPoolExecutor() as pool:
-            large = pool.submit(write_large, leader)
-            wait_until(lambda: failed_connections() > earlier_failures, "no Apache server has tried to follow the other")
-            ensemble.heal()
-            ensemble.create_through(first, "/after")
-            pause = time.monotonic() - began
-        assert_equal("the outcome of the large write", large.result(), None)
-        assert timeouts() == earlier_timeouts, f"a leader has waited for its initLimit, and nobody has served for {pause:.1f} s"
-        new_epochs = ensemble.wait_for_roles().epoch() - epoch
-        assert new_epochs <= NEW_EPOCHS_MAX, f"the large write has cost {new_epochs} epochs"
-        for member in ensemble:
-            assert "/large" not in ensemble.tree(member), f"server {member.number} has the large znode"
-        return f"the others go on after {pause:.1f} s and {new_epochs} epochs"
-
-
-def two_have_higher_limit(own: Kind, other: Kind) -> str:
-    """Both have the large txn in their logs, so each can win an election that the other stays out of."""
-    high = with_settings(own, HIGH_LIMIT)
-    with Ensemble([other, other, other, high, high]) as ensemble:
-        ensemble.wait_for_roles()
-        ensemble.write_through_every_member("/before")
-        for member in ensemble.members[:3]:
-            member.kill()
-        ensemble.wait_for_no_service(ensemble.members[3:])
-        # No server has a newer history than the two, and they have the highest numbers.
-        for member in ensemble.members[:3]:
+        ensemble.create_through(leader, "/before")
+        # Otherwise the two might elect one of them before they hear from the old leader.
+        others[1].kill()
+        pool.submit(write_large, leader)
+        wait_until(lambda: ADVICE in leader.log_text(), "the leader does not name the setting")
+        others[0].kill()
+        for member in others:
+            member.server.extra.update(HIGH_LIMIT)
             member.launch()
-            ensemble.wait_for_roles()
-        leader = ensemble.wait_for_roles()
-        assert leader.number > 3, f"the test is wrong: server {leader.number} leads"
-        epoch = leader.epoch()
-        assert_equal("the outcome of the large write", write_large(leader), None)
-        ensemble.create_through(ensemble[1], "/after")
-        new_epochs = ensemble.wait_for_roles().epoch() - epoch
-        assert new_epochs <= 2 * NEW_EPOCHS_MAX, f"the large write has cost {new_epochs} epochs"
-        return f"the others go on after {new_epochs} epochs"
+        ensemble.wait_for_roles()
+        ensemble.create_through(others[0], "/after")
+        assert {"/before", "/after"} <= set(ensemble.assert_same_trees()), "an acknowledged write is gone"
+        return "the leader names the setting, and all go on once it is raised"
 
 
 def follower_has_higher_limit(own: Kind, other: Kind, carries: bool) -> str:
@@ -195,11 +139,9 @@ def main() -> int:
     if args.earlier:
         others["an earlier release"] = zkd(args.earlier)
     for name, other in others.items():
-        print(f"a higher limit at the leader, beside {name}: {leader_has_higher_limit(own, other, other is own)}")
+        outcome = leader_has_higher_limit_than_zkd(own) if other is own else leader_has_higher_limit_than_others(own, other)
+        print(f"a higher limit at the leader, beside {name}: {outcome}")
         print(f"a higher limit at a follower, beside {name}: {follower_has_higher_limit(own, other, other is own)}")
-    print(f"a higher limit at the leader, and a failed election among Apache servers: {elected_apache_loses_its_voter(own)}")
-    if args.earlier:
-        print(f"a higher limit at two of five, beside an earlier release: {two_have_higher_limit(own, zkd(args.earlier))}")
     print(f"a leader without extendedTypesEnabled: {leader_lacks_ttl(args.zkd)}")
     print(f"a leader without reconfigEnabled: {leader_lacks_reconfig(args.zkd)}")
     return 0

@@ -23,6 +23,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from support.client import Client, Refused
+from support.consent import accept_refused_start
 from support.ensemble import Ensemble, zkd
 from support.program import argument_parser, run_parts
 from support.servers import Zkd, four_letter_word
@@ -154,6 +155,8 @@ def check_displaced(binary: str, other_data: Path, displace: Callable[[Place], I
         # Alone, so that no other member can make up for what its files lack.
         ensemble.stop()
         server.extra = {key: value for key, value in server.extra.items() if not key.startswith("server.")}
+        if size > 1:
+            accept_refused_start(server, "those of a member of an ensemble")
         with Client(server.start().port) as client:
             found = set(client.children("/"))
         assert found >= set(names), f"{what}: {set(names) - found} are lost"

@@ -31,7 +31,6 @@ class Relay:
         # An empty result ends the connection.
         self.rewrite: Callable[[bytes], bytes] = bytes
         self.refuses = False
-        self.failed_connections = 0
         # The ends at which connections were accepted.
         self.accepted: list[socket.socket] = []
         self.listener = socket.create_server(("127.0.0.1", self.port))
@@ -46,7 +45,6 @@ class Relay:
             if self.refuses or callee.connect_ex(("127.0.0.1", self.target)) != 0:
                 caller.close()
                 callee.close()
-                self.failed_connections += 1
                 continue
             self.accepted.append(caller)
             for source, sink in ((caller, callee), (callee, caller)):
