@@ -492,7 +492,7 @@ mod tests {
         let disk = RealDisk::open(&directories(root.path(), "data")).expect("opens");
         let mut names = disk.names(Dir::Snapshots).expect("lists");
         names.sort();
-        assert_eq!(names, ["currentEpoch.tmp", "notes", "snapshot.5"]);
+        assert_eq!(names, ["currentEpoch.tmp", "log.5.tmp", "notes", "snapshot.5"]);
     }
 
     #[test]

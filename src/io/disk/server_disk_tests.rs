@@ -113,8 +113,8 @@ fn a_truncation_keeps_the_txns_that_it_removes_and_no_others() {
     for zxid in [4, 1] {
         files.carry_out(&Output::TruncateLog(Zxid(zxid)), WallTime::UNIX_EPOCH).expect("truncates");
     }
-    assert_eq!(names(&logs), ["discarded.0", "flushedZxid", "log.1"]);
+    assert_eq!(names(&logs), ["flushedZxid", "log.1", "truncated.0"]);
     let found =
-        ["log.1", "discarded.0/log.2", "discarded.0/log.4"].map(|name| fs::read(logs.join(name)).expect("there"));
+        ["log.1", "truncated.0/log.2", "truncated.0/log.4"].map(|name| fs::read(logs.join(name)).expect("there"));
     assert_eq!(found, [log(&[1]), log(&[2, 3]), log(&[4])]);
 }
