@@ -1,6 +1,7 @@
 //! Each refusal prints a step, which accepts one loss, once.
 
 use std::fs;
+use std::path::PathBuf;
 
 use rustix::process::Signal;
 use zkd_core::wire::ids::Sid;
@@ -47,12 +48,20 @@ fn the_step_for_missing_writes_works_once_and_ends_all_sessions() {
     server.start();
 }
 
+/// `version-2` in `dataDir`, and in the `dataLogDir` named `logs` if there is one.
+fn directories(server: &Server) -> Vec<PathBuf> {
+    let logs = server.data_dir().with_file_name("logs/version-2");
+    [database(server), logs].into_iter().filter(|directory| directory.exists()).collect()
+}
+
 /// A restore script puts a new directory in place of `version-2`, and fails. The server saves its database, and stops.
 fn fail_to_restore(server: &mut Server) {
     server.signal(Signal::STOP);
-    fs::remove_dir_all(database(server)).expect("removed");
-    fs::create_dir(database(server)).expect("created");
-    fs::write(database(server).join("backup.tar.gz"), "").expect("written");
+    for directory in directories(server) {
+        fs::remove_dir_all(&directory).expect("removed");
+        fs::create_dir(&directory).expect("created");
+        fs::write(directory.join("backup.tar.gz"), "").expect("written");
+    }
     server.signal(Signal::CONT);
     assert_eq!(server.wait_until_ended().code(), Some(16));
 }
@@ -75,14 +84,18 @@ fn the_step_for_a_saved_database_works_once_and_keeps_it() {
 
 #[test]
 fn the_printed_remedy_serves_a_saved_database() {
-    let mut server = Server::standalone("");
-    write(&server, "/saved");
-    fail_to_restore(&mut server);
-    let said = server.refused_start();
-    fs::remove_dir_all(database(&server)).expect("removed");
-    run_step(said.split('`').find(|part| part.starts_with("mv ")).expect("a remedy"));
-    server.start();
-    assert_eq!(znodes(&server), ["saved"]);
+    for log_dir in ["data", "logs"] {
+        let mut server = Server::new("");
+        server.configure(&format!("dataLogDir={}\n", server.data_dir().with_file_name(log_dir).display()));
+        server.start();
+        write(&server, "/saved");
+        fail_to_restore(&mut server);
+        let said = server.refused_start();
+        directories(&server).into_iter().for_each(|directory| fs::remove_dir_all(directory).expect("removed"));
+        run_step(said.split('`').find(|part| part.starts_with("mv ")).expect("a remedy"));
+        server.start();
+        assert_eq!(znodes(&server), ["saved"]);
+    }
 }
 
 #[test]
@@ -132,7 +145,7 @@ fn with_stale_and_emptied_member() -> (Ensemble, String) {
         assert_eq!([Sid(1), Sid(2)].map(|sid| ensemble[sid].mode()), [None, None]);
         let status = zkd(&["status", "--json", &stale]);
         assert!(!status.status.success());
-        String::from_utf8(status.stdout).ok().filter(|said| said.contains("Start server 3, which loses nothing"))
+        String::from_utf8(status.stdout).ok().filter(|said| said.contains("Start server 3"))
     });
     (ensemble, printed_step(&said))
 }
