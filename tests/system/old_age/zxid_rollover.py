@@ -29,8 +29,8 @@ def roll_over_standalone(binary: Path) -> str:
         with Client(server.port) as client:
             for version in range(2 * AHEAD):
                 client.set(PATH, b"", version)
-                # The session has taken one zxid.
-                expect(client.zxid, first + 2 + version, "zxid of a write")
+                # The session secret of a new database has taken one zxid, and the session another.
+                expect(client.zxid, first + 3 + version, "zxid of a write")
             before = client.get(PATH)
         server.kill()
         server.start()
