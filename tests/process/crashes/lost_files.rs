@@ -89,14 +89,19 @@ fn two_members_that_lost_their_logs_do_not_elect_a_leader() {
     ensemble[Sid(1)].launch();
     ensemble[Sid(2)].launch();
     for sid in [Sid(1), Sid(2)] {
-        eventually("it says that it does not vote", || ensemble[sid].log().contains("not voting").then_some(()));
+        eventually("it says that it does not vote", || {
+            ensemble[sid].log().contains("does not vote with").then_some(())
+        });
     }
-    // The operator lets one of them vote with its remaining data. Then only the third member can lead, and no txn is
-    // lost.
-    ensemble[Sid(1)].kill();
-    run_step(&printed_step(&ensemble[Sid(1)].log()));
-    ensemble[Sid(1)].launch();
+    // The operator lets both vote with their remaining data: with only one, the third member could not rule out that the other has
+    // newer writes. Then only the third member can lead, and no txn is lost.
     ensemble[Sid(3)].launch();
+    eventually("the third member runs", || ensemble[Sid(3)].four_letter_word("ruok").ok());
+    for sid in [Sid(1), Sid(2)] {
+        ensemble[sid].kill();
+        run_step(&printed_step(&ensemble[sid].log()));
+        ensemble[sid].launch();
+    }
     ensemble.sids().for_each(|sid| ensemble[sid].wait_until_serving());
     assert_eq!(ensemble.leader(), Sid(3));
     for sid in ensemble.sids() {
