@@ -21,7 +21,6 @@ use crate::database::storage::remains::Remains;
 use crate::database::storage::repair::{Damage, DamageCause, Suspicion};
 use crate::replication::peer::DatabaseLoader;
 use crate::replication::zab::EnsembleRecord;
-use crate::shell_word::quoted;
 use crate::time::WallTime;
 use crate::wire::ids::Zxid;
 
@@ -168,10 +167,9 @@ impl<'a, D: ServerDisk> Inspector<'a, D> {
         let place = self.disk.describe(Dir::DataRoot, VERSION_DIR);
         let reason = format!(
             "the files of this server were replaced while it ran, and it has saved its database in {path}. That has the writes up \
-             to {}, which {place} lacks. To serve them, move {VERSION_DIR} out of dataDir and dataLogDir, and run `mv -T {} {}`",
+             to {}, which {place} lacks. To serve them, move {VERSION_DIR} out of dataDir and dataLogDir, and run `{}`",
             saved.last,
-            quoted(&path),
-            quoted(&place)
+            saved.command_to_serve(self.disk)
         );
         self.refuse(&reason, Obstacle::saved(saved, last))
     }

@@ -19,6 +19,7 @@ use crate::database::storage::repair::{DamageCause, REPAIR_MARKER};
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::database::storage::{Dir, Disk};
 use crate::replication::zab::EnsembleRecord;
+use crate::shell_word::quoted;
 use crate::time::WallTime;
 use crate::wire::ids::Zxid;
 
@@ -135,6 +136,8 @@ pub(super) struct SavedDatabase {
     name: String,
     /// Its last txn.
     pub(super) last: Zxid,
+    /// The name of the directory with its logs, if that is in a separate `dataLogDir`.
+    logs: Option<String>,
 }
 
 impl SavedDatabase {
@@ -148,14 +151,32 @@ impl SavedDatabase {
                 let Ok(saved) = disk.subdirectory(root, &name) else { continue };
                 let snapshot = list_snapshots(&saved)?.first().map(|file| file.zxid);
                 let logged = read_last_logged(&saved)?.last.map(|logged| logged.zxid);
-                all.push(Self { root, name, last: snapshot.max(logged).unwrap_or_default() });
+                all.push(Self { root, name, last: snapshot.max(logged).unwrap_or_default(), logs: None });
             }
         }
-        Ok(all.into_iter().max_by_key(|saved| saved.last))
+        // Of equal ones this is the last, and so the one in `dataDir`.
+        let Some(newest) = all.iter().max_by_key(|saved| saved.last) else { return Ok(None) };
+        let is_separate =
+            newest.root == Dir::DataRoot && disk.describe(Dir::LogRoot, &newest.name) != newest.path(disk);
+        let has_its_logs = |saved: &&Self| is_separate && saved.root == Dir::LogRoot && saved.last == newest.last;
+        let logs = all.iter().rfind(has_its_logs).map(|saved| saved.name.clone());
+        Ok(Some(Self { logs, ..newest.clone() }))
     }
 
     pub(super) fn path(&self, disk: &impl ServerDisk) -> String {
         disk.describe(self.root, &self.name)
+    }
+
+    /// Its directories, each with the directory that it is in.
+    fn parts(&self) -> impl Iterator<Item = (Dir, &String)> {
+        self.logs.iter().map(|name| (Dir::LogRoot, name)).chain([(self.root, &self.name)])
+    }
+
+    /// The command that puts it back.
+    pub(super) fn command_to_serve(&self, disk: &impl ServerDisk) -> String {
+        let path = |root, name: &str| quoted(&disk.describe(root, name)).to_string();
+        let moves = self.parts().map(|(root, name)| format!("mv -T {} {}", path(root, name), path(root, VERSION_DIR)));
+        moves.collect::<Vec<_>>().join(" && ")
     }
 
     /// A member can get these txns from a leader, but must not vote without them.
@@ -165,9 +186,12 @@ impl SavedDatabase {
         self.pass(disk)
     }
 
-    /// Renames the directory, so that no later start asks again.
+    /// Renames its directories, so that no later start asks again.
     fn pass(&self, disk: &impl ServerDisk) -> io::Result<()> {
-        disk.rename(self.root, &self.name, &self.name.replace(SAVED, PASSED))?;
-        disk.sync_dir(self.root)
+        for (root, name) in self.parts() {
+            disk.rename(root, name, &name.replace(SAVED, PASSED))?;
+            disk.sync_dir(root)?;
+        }
+        Ok(())
     }
 }

@@ -157,6 +157,7 @@ fn a_stale_and_an_emptied_member_wait_until_the_third_returns() {
     for sid in ensemble.sids() {
         assert_eq!(znodes(&ensemble[sid]), ["acknowledged", "common"], "server {}", sid.0);
     }
+    assert!(!ensemble[Sid(3)].log().contains("split brain"), "the remedy raises a false alarm");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use super::leave::{AfterRole, HandOver, Leave, Outcome};
 use super::server::{QuorumPeer, Role};
 use super::state::Upstream;
 use crate::events::Event;
-use crate::replication::zab::{Ensemble, HistoryState, Notification, Proof, Standing};
+use crate::replication::zab::{Ensemble, HistoryState, Notification, PeerState as ElectionState, Proof, Standing};
 use crate::time::{Millis, Now};
 use crate::wire::ids::Sid;
 
@@ -115,6 +115,10 @@ impl QuorumPeer {
             is_behind = is_member && self.state.note_witness(from, members, heard.committed.as_ref());
         }
         let Some(election) = &mut self.election else { return Ok(()) };
+        let is_looking = matches!(self.role, Role::Looking { .. });
+        if is_looking && heard.state == ElectionState::Leading && self.state.holds_back_from(heard) {
+            election.avoid(from, now.instant + self.state.avoid_time());
+        }
         let membership = self.state.membership();
         match proof.standing(from, membership) {
             // The quorums do not count an ID without an entry.

@@ -30,7 +30,10 @@ impl CommittedHistory {
     /// does not count: the ensemble has not acknowledged it.
     #[must_use]
     pub fn continues(&self, other: &EpochHistory, txn: Zxid) -> bool {
-        !self.epochs.is_standalone(self.last.epoch()) && self.epochs.continues(other, txn)
+        // Any history includes the empty one, so then only the origin is in question.
+        let includes =
+            if txn == Zxid::ZERO { self.epochs.has_common_epoch(other) } else { self.epochs.continues(other, txn) };
+        includes && !self.epochs.is_standalone(self.last.epoch())
     }
 
     /// `None` if the bytes are anything else, as from an earlier release.

@@ -108,10 +108,8 @@ impl World {
             server.disk.cancel_trouble();
             remove_files(&server.disk, Dir::Snapshots, |name| name.starts_with("snapshot."));
             remove_files(&server.disk, Dir::Logs, |name| name.starts_with("log."));
-            for file in [EpochFile::Current, EpochFile::Accepted] {
-                if read_epoch(&*server.disk, file).is_err() {
-                    remove_files(&server.disk, Dir::Snapshots, |name| name == file.name());
-                }
+            if [EpochFile::Current, EpochFile::Accepted].iter().any(|file| read_epoch(&*server.disk, *file).is_err()) {
+                remove_files(&server.disk, Dir::Snapshots, |name| name.ends_with("Epoch"));
             }
             server.autocreate = false;
         }

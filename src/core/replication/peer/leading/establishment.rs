@@ -248,7 +248,7 @@ impl Leader {
     }
 
     /// The writes for which this leader waits although a quorum has accepted its epoch (rules L1 and L2).
-    fn missing_writes(&self, peer: &PeerState) -> Option<MissingWrites> {
+    pub(super) fn missing_writes(&self, peer: &PeerState) -> Option<MissingWrites> {
         let LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Comparing { compared }, .. }) =
             &self.phase
         else {

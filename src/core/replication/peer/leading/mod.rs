@@ -351,7 +351,7 @@ impl Leader {
                     self.epoch_accepted(peer, now, link, StateSummary::new(epoch, zxid));
                 }
                 (stage, Packet::Refuse(last)) if stage >= LearnerStage::EpochSent => {
-                    self.refused(peer, now, link, last)
+                    self.refused(peer, now, link, last)?
                 }
                 (stage, Packet::Ack(zxid)) if stage >= LearnerStage::NewLeaderSent => {
                     self.ack(peer, now, link, zxid)?

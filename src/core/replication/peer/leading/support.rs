@@ -25,17 +25,19 @@ pub(super) struct Yielding {
 
 impl Leader {
     /// REFUSE: a learner has txns up to `last` in a history that has diverged from this leader's.
-    pub(super) fn refused(&mut self, peer: &mut PeerState, now: Now, link: LinkId, last: Zxid) {
-        let Some(learner) = self.learners.get(&link) else { return };
+    pub(super) fn refused(&mut self, peer: &mut PeerState, now: Now, link: LinkId, last: Zxid) -> Outcome {
+        let Some(learner) = self.learners.get(&link) else { return Ok(()) };
         let member = learner.claimed_sid.map_or(0, |sid| sid.0);
         let follower = learner.follower();
         self.close(peer, link, "it refuses to follow this leader");
-        if let Some(follower) = follower
-            && peer.membership().may_lead(follower)
-            && peer.is_untouched()
-        {
-            self.yield_to(peer, now, follower, last);
-            return;
+        if let Some(follower) = follower.filter(|follower| peer.membership().may_lead(*follower)) {
+            if peer.is_untouched() {
+                self.yield_to(peer, now, follower, last);
+                return Ok(());
+            }
+            if last > peer.log.last && self.missing_writes(peer).is_some() {
+                return Err(Leave::because(format!("server {member} has newer data than this server")));
+            }
         }
         error!(
             member,
@@ -43,6 +45,7 @@ impl Leader {
             "server {member} does not follow: it has committed transactions that this ensemble lacks. See that server's \
             log for what to do"
         );
+        Ok(())
     }
 
     /// Begins to step down for a member that has txns up to `last`.

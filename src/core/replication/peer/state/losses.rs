@@ -7,7 +7,7 @@ use super::PeerState;
 use crate::database::storage::consent::{Consent, Loss};
 use crate::database::storage::epochs::is_epoch_of_restore;
 use crate::replication::peer::Output;
-use crate::replication::zab::{CommittedHistory, Ensemble, EnsembleRecord, HistoryState, StateSummary};
+use crate::replication::zab::{CommittedHistory, Ensemble, EnsembleRecord, HistoryState, Notification, StateSummary};
 use crate::wire::ids::{Sid, Zxid};
 
 /// The state of this file's rules.
@@ -24,6 +24,8 @@ pub(crate) struct Losses {
     pub(crate) voters_with_data: BTreeMap<Sid, Zxid>,
     /// What other members have told since this server last began to serve. It outlasts their connections, which may flap.
     witnesses: BTreeMap<Sid, CommittedHistory>,
+    /// Whether this server has given a leader that lacks its writes the time to step down, and has not served since.
+    has_held_back: bool,
     /// Whether this server has begun to keep txns that it gives up, and has not served since.
     pub(crate) is_keeping_txns: bool,
 }
@@ -52,6 +54,7 @@ impl Losses {
         self.ends_sessions = false;
         self.in_files = None;
         self.is_keeping_txns = false;
+        self.has_held_back = false;
         self.witnesses.clear();
     }
 
@@ -126,6 +129,15 @@ impl PeerState {
         };
         let before = self.losses.witnesses.insert(from, told.clone());
         before.as_ref() != Some(told) && self.is_behind(told)
+    }
+
+    /// L2: whether to pass over this leader for a moment, because it lacks writes that this server knows to be acknowledged. If it is
+    /// not established yet, it steps down when it hears that. Following it at once would raise a false alarm of a split brain.
+    pub(crate) fn holds_back_from(&mut self, leader: &Notification) -> bool {
+        let Some(told) = &leader.committed else { return false };
+        let is_behind = leader.vote.history().zxid.max(told.last) < self.committed_history().last;
+        let could_lead = self.provenance.state == HistoryState::Known && self.membership().may_lead(self.me());
+        is_behind && could_lead && !std::mem::replace(&mut self.losses.has_held_back, true)
     }
 
     /// Whether this server lacks acknowledged writes that a witness has, and has none of its own to set against them.
