@@ -4,7 +4,7 @@
 use std::io::BufRead;
 
 use zkd_core::database::storage::disk::read_if_exists;
-use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
+use zkd_core::database::storage::epochs::{EpochFile, read_epoch, write_epoch};
 use zkd_core::database::storage::flushed_zxid::{FLUSHED_FILE, write_flushed};
 use zkd_core::database::storage::last_logged::LAST_LOGGED_FILE;
 use zkd_core::database::storage::log_files::list_logs;
@@ -108,8 +108,11 @@ impl World {
             server.disk.cancel_trouble();
             remove_files(&server.disk, Dir::Snapshots, |name| name.starts_with("snapshot."));
             remove_files(&server.disk, Dir::Logs, |name| name.starts_with("log."));
-            if [EpochFile::Current, EpochFile::Accepted].iter().any(|file| read_epoch(&*server.disk, *file).is_err()) {
-                remove_files(&server.disk, Dir::Snapshots, |name| name.ends_with("Epoch"));
+            // `acceptedEpoch` rots only while both are equal, so the operator can restore it.
+            match [EpochFile::Current, EpochFile::Accepted].map(|file| read_epoch(&*server.disk, file)) {
+                [Err(_), _] => remove_files(&server.disk, Dir::Snapshots, |name| name == EpochFile::Current.name()),
+                [Ok(Some(epoch)), Err(_)] => _ = write_epoch(&*server.disk, EpochFile::Accepted, epoch),
+                _ => {}
             }
             server.autocreate = false;
         }

@@ -270,6 +270,11 @@ impl SimDisk {
         files.map(|(_, inode)| state.inodes[*inode].live.clone()).collect()
     }
 
+    /// Whether one of the next operations is going to fail.
+    pub(crate) fn risks_trouble(&self) -> bool {
+        self.state.borrow().fuse.is_some()
+    }
+
     /// The process has ended. Its writes remain while the machine runs.
     pub(crate) fn process_ended(&self) {
         let mut state = self.state.borrow_mut();

@@ -359,7 +359,21 @@ fn checked(
         let newest = list_snapshots(disk)?.into_iter().next();
         newest_snapshot = newest.map_or(Ok(None), |file| read_if_exists(disk, Dir::Snapshots, &file.name))?;
     }
+    // The last txn that a truncation removes, if nothing keeps the server from making a copy.
+    let mut removed = None;
+    if let Output::TruncateLog(zxid) = output
+        && !disk.is_full()
+        && !disk.risks_trouble()
+        && disk.data_files().iter().map(Vec::len).sum::<usize>() < 15_000
+    {
+        let last = try_start(disk).ok().map(|storage| storage.database.read().last_zxid());
+        removed = last.filter(|last| last > zxid && last.counter() != 0);
+    }
     let result = carry_out();
+    if let Some(txn) = removed {
+        let has_txn = |file: &Vec<u8>| file.windows(8).any(|bytes| bytes == txn.0.to_be_bytes());
+        assert!(disk.data_files().iter().any(has_txn), "[truncation] no copy of {txn} is kept");
+    }
     let is_kept =
         newest_snapshot.is_none_or(|old| disk.is_full() || old.len() > 15_000 || disk.data_files().contains(&old));
     assert!(is_kept, "[repair] the newest snapshot is gone, although there is room for it");

@@ -430,6 +430,10 @@ impl Learner {
     /// HADDATA: the voters that have had data (rule L1 of docs/internals/replication.md). This server may know of more.
     fn take_voters_with_data(&mut self, peer: &mut PeerState, voters: Vec<(Sid, Zxid)>) {
         self.knows_voters_with_data = true;
+        // Having had a history without client writes is no loss.
+        if peer.provenance.state == HistoryState::Replaceable {
+            peer.losses.voters_with_data.clear();
+        }
         peer.losses.voters_with_data.extend(voters);
         // Before UPTODATE, the list is saved with the rest of `ensembleRecord`.
         if self.serving().is_some() {
