@@ -18,6 +18,7 @@ pub struct Pulse {
     logged_bytes: AtomicU64,
     /// `logged_bytes` at `log_at`.
     logged_before: AtomicU64,
+    flushes: AtomicU64,
     requests: AtomicU64,
     /// How many changes of znodes the event loop has applied, or prepared for the end of a session. It moves within one txn, too.
     steps: AtomicU64,
@@ -40,6 +41,13 @@ impl Pulse {
     /// Records that the log has flushed `bytes` more.
     pub fn count_logged(&self, bytes: u64) {
         self.logged_bytes.fetch_add(bytes, Relaxed);
+        self.flushes.fetch_add(1, Relaxed);
+    }
+
+    /// How often the log was flushed since the start.
+    #[must_use]
+    pub fn flushes(&self) -> u64 {
+        self.flushes.load(Relaxed)
     }
 
     /// How many bytes the log has flushed since the start.

@@ -1,5 +1,5 @@
 //! Throttles snapshot writes and backup reads while clients send requests. At full speed, this work would compete with them for
-//! disk and CPU.
+//! disk and CPU. A backup is throttled only as far as the load calls for.
 
 use std::sync::Arc;
 use std::thread;
@@ -46,6 +46,45 @@ const CATCH_UP_FACTOR: u64 = 4;
 const STEP_BYTES: usize = 32 << 10;
 /// Clients are considered idle if nothing has arrived for this long.
 const QUIET: Duration = Duration::from_millis(100);
+/// Up to this load, in operations per second, a backup runs at full speed.
+const LIGHT_LOAD: f64 = 200.0;
+/// From this load on, it is throttled in full.
+const FULL_LOAD: f64 = 1000.0;
+/// The log's growth by this many bytes counts as one operation.
+const BYTES_PER_OPERATION: u64 = 16 << 10;
+
+/// Measures the load that clients put on a server.
+#[derive(Clone, Debug)]
+struct LoadMeter {
+    /// When the current measurement began, and the counters of requests, flushes and the log's growth then.
+    since: Instant,
+    counted: [u64; 3],
+    /// In operations per second. `None` until the first measurement has ended.
+    load: Option<f64>,
+}
+
+impl LoadMeter {
+    /// A follower without clients has no requests, but the leader's writes wait for its flushes.
+    fn counters(pulse: &Pulse) -> [u64; 3] {
+        [pulse.requests(), pulse.flushes(), pulse.logged_bytes() / BYTES_PER_OPERATION]
+    }
+
+    /// The share of the full pause that the load calls for.
+    fn share(&mut self, pulse: &Pulse, now: Instant) -> f64 {
+        let elapsed = now - self.since;
+        if elapsed >= QUIET {
+            let counters = Self::counters(pulse);
+            let growth = counters.iter().zip(self.counted).map(|(new, old)| new.wrapping_sub(old));
+            let load = growth.max().unwrap_or_default() as f64 / elapsed.as_secs_f64();
+            // The load falls only slowly: clients that this work has stalled send fewer requests.
+            self.load = Some(load.max(0.8 * self.load.unwrap_or_default()));
+            self.since = now;
+            self.counted = counters;
+        }
+        let above_light = self.load.unwrap_or(FULL_LOAD) - LIGHT_LOAD;
+        (above_light / (FULL_LOAD - LIGHT_LOAD)).clamp(0.0, 1.0).powi(2)
+    }
+}
 
 /// Tells background work when to pause.
 #[derive(Clone, Debug)]
@@ -60,6 +99,7 @@ pub struct BackgroundPace {
     due: Instant,
     /// How much of the log's growth has been spent on unthrottled reads, as a value of [`Pulse::logged_bytes`].
     caught_up: u64,
+    meter: LoadMeter,
 }
 
 impl BackgroundPace {
@@ -68,7 +108,8 @@ impl BackgroundPace {
     pub fn new(pulse: &Arc<Pulse>, speed: BackgroundSpeed, now: Instant) -> Self {
         let caught_up = pulse.logged_bytes();
         let activity = activity(pulse);
-        Self { pulse: Arc::clone(pulse), speed, began: now, activity, active_at: now, due: now, caught_up }
+        let meter = LoadMeter { since: now, counted: LoadMeter::counters(pulse), load: None };
+        Self { pulse: Arc::clone(pulse), speed, began: now, activity, active_at: now, due: now, caught_up, meter }
     }
 
     /// Pauses after `bytes` more were read, in short steps: growth of the log in the meantime shortens the pause.
@@ -97,7 +138,8 @@ impl BackgroundPace {
             bytes -= grown * CATCH_UP_FACTOR;
         }
         let faster = 1.0 + (now - self.began).as_secs_f64() / self.speed.doubled_after().as_secs_f64();
-        self.due += Duration::from_secs_f64(bytes as f64 / (self.speed.bytes_per_second() as f64 * faster));
+        let share = if self.speed == BackgroundSpeed::Normal { 1.0 } else { self.meter.share(&self.pulse, now) };
+        self.due += Duration::from_secs_f64(share * bytes as f64 / (self.speed.bytes_per_second() as f64 * faster));
         self.due.saturating_duration_since(now)
     }
 }
@@ -112,23 +154,24 @@ mod tests {
 
     const PIECE: usize = 1 << 20;
 
-    /// How many seconds it takes to write this many MiB, if clients send a request with each piece.
-    fn seconds(mib: usize, with_clients: bool) -> f64 {
+    /// How many seconds it takes to send this many MiB at up to 100 MiB/s, if clients send this many requests per second.
+    fn seconds(mib: usize, requests: f64) -> f64 {
         let (pulse, began) = (Arc::new(Pulse::default()), Instant::now());
-        let (mut pace, mut now) = (BackgroundPace::new(&pulse, BackgroundSpeed::SlowReads, began), began + QUIET);
-        for _ in 0..(mib << 20) / PIECE {
-            if with_clients {
-                pulse.count_requests(1);
-            }
+        let (mut pace, mut now) = (BackgroundPace::new(&pulse, BackgroundSpeed::SlowReads, began), began);
+        for _ in 0..mib {
+            now += Duration::from_millis(10);
+            pulse.count_requests(((now - began).as_secs_f64() * requests) as u64 - pulse.requests());
             now += pace.rest_after(PIECE, now);
         }
         (now - began).as_secs_f64()
     }
 
     #[test]
-    fn work_rests_only_while_clients_are_served() {
-        assert_eq!(seconds(1024, false), QUIET.as_secs_f64());
-        let busy = seconds(40, true);
+    fn a_backup_rests_only_under_load() {
+        for light in [0.0, 20.0, 200.0] {
+            assert!(seconds(200, light) < 2.5, "{} s beside {light} requests/s", seconds(200, light));
+        }
+        let busy = seconds(40, 1100.0);
         assert!((8.0..10.5).contains(&busy), "{busy} s for 40 MiB");
     }
 
@@ -139,7 +182,7 @@ mod tests {
             let (pulse, began) = (Arc::new(Pulse::default()), Instant::now());
             let (mut pace, mut now) = (BackgroundPace::new(&pulse, BackgroundSpeed::CatchingUp, began), began);
             for _ in 0..16 * PIECE / STEP_BYTES {
-                pulse.count_requests(1);
+                pulse.count_requests(100);
                 let logged = ((now - began).as_secs_f64() * growth_mib * PIECE as f64) as u64;
                 pulse.count_logged(logged - pulse.logged_bytes());
                 now += pace.rest_after(STEP_BYTES, now);
@@ -154,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_large_database_does_not_take_for_ever() {
-        let (small, large) = (seconds(200, true), seconds(20_000, true));
+        let (small, large) = (seconds(200, 4000.0), seconds(20_000, 4000.0));
         assert!(large < small * 25.0, "a hundred times the size: {small} s, {large} s");
     }
 }
