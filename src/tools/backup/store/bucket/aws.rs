@@ -1,4 +1,5 @@
-//! Finds the credentials, region and endpoint for S3 as Amazon's tools do: in the environment, then in a profile.
+//! Finds the credentials, region and endpoint for S3 as Amazon's tools do: in the environment, then in a profile. Each is looked up
+//! by itself, so keys from the environment go together with the region of a profile.
 
 use std::collections::BTreeMap;
 use std::{fs, io};
@@ -50,8 +51,11 @@ impl AwsSettings {
         let variables = std::env::vars_os().filter_map(text).filter(|(name, _)| name.starts_with("AWS_")).collect();
         let mut settings = Self { variables, credentials_hint: None };
         settings.add_profile()?;
+        if settings.is_true("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS") {
+            settings.variables.retain(|name, _| !ENDPOINTS.contains(&name.as_str()));
+        }
         if let Some(hint) = &settings.credentials_hint
-            && settings.get("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true"))
+            && settings.is_true("AWS_EC2_METADATA_DISABLED")
         {
             return Err(invalid(hint.clone()));
         }
@@ -62,16 +66,18 @@ impl AwsSettings {
         self.variables.get(name).map(String::as_str)
     }
 
+    fn is_true(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
     fn has_any(&self, names: &[&str]) -> bool {
         names.iter().any(|name| self.variables.contains_key(*name))
     }
 
     fn add_profile(&mut self) -> io::Result<()> {
-        let named = self.get("AWS_PROFILE").map(str::to_owned);
-        if named.is_none() && self.has_any(&CREDENTIALS) {
-            return Ok(());
-        }
-        let has_keys = self.has_any(&CREDENTIALS[..2]);
+        let named = self.get("AWS_PROFILE").or_else(|| self.get("AWS_DEFAULT_PROFILE")).map(str::to_owned);
+        // The keys of the default profile take precedence over the role of a container, but not over a web identity.
+        let has_keys = self.has_any(&CREDENTIALS[..if named.is_some() { 2 } else { 3 }]);
         let name = named.as_deref().unwrap_or("default");
         let profile = AwsProfile::read(name, self.get("AWS_CONFIG_FILE"), self.get("AWS_SHARED_CREDENTIALS_FILE"));
         let lack = match profile.and_then(|profile| self.add(&profile, has_keys)) {
@@ -90,6 +96,19 @@ impl AwsSettings {
     }
 
     fn add(&mut self, profile: &AwsProfile, has_keys: bool) -> io::Result<()> {
+        let others: [(&[&str], _); 4] = [
+            (&["AWS_REGION", "AWS_DEFAULT_REGION"], profile.get("region")),
+            (&ENDPOINTS, profile.s3_endpoint()),
+            (&["AWS_CA_BUNDLE"], profile.get("ca_bundle")),
+            (&["AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"], profile.get("ignore_configured_endpoint_urls")),
+        ];
+        for (variables, value) in others {
+            if let Some(value) = value
+                && !self.has_any(variables)
+            {
+                self.variables.insert(variables[0].to_owned(), value.to_owned());
+            }
+        }
         if !has_keys {
             profile.check_supported()?;
             if profile.get("aws_access_key_id").is_some() || profile.get("web_identity_token_file").is_some() {
@@ -99,18 +118,6 @@ impl AwsSettings {
                         self.variables.insert(variable.to_owned(), value.to_owned());
                     }
                 }
-            }
-        }
-        let others: [(&[&str], _); 3] = [
-            (&["AWS_REGION", "AWS_DEFAULT_REGION"], profile.get("region")),
-            (&ENDPOINTS, profile.s3_endpoint()),
-            (&["AWS_CA_BUNDLE"], profile.get("ca_bundle")),
-        ];
-        for (variables, value) in others {
-            if let Some(value) = value
-                && !self.has_any(variables)
-            {
-                self.variables.insert(variables[0].to_owned(), value.to_owned());
             }
         }
         Ok(())
