@@ -317,7 +317,8 @@ fn a_database_is_only_replaced_by_force_and_its_files_are_kept() {
         let mode = fs::metadata(&file).expect("there").permissions().mode();
         assert_eq!(mode & 0o007, 0, "others can read {}", file.display());
     }
-    let back = succeed(&["restore", kept, "--time", "2100-01-01", "--data-dir", text(&data.join("new")), "--dry-run"]);
+    let back =
+        succeed(&["restore", kept, "--time", "2100-01-01 00:00", "--data-dir", text(&data.join("new")), "--dry-run"]);
     assert!(back.contains(&format!("{} znodes", 5)), "only /other is left: {back}");
     let shown = zkd(&["snapshot", kept]);
     assert!(shown.status.success() && shown.stderr.is_empty(), "its files have the right names: {shown:?}");

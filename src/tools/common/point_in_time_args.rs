@@ -14,7 +14,7 @@ pub(crate) struct PointInTimeArgs {
     /// "2026-12-20 10:15 Europe/Berlin", "2h ago", or @1797761700 (Unix time).
     #[arg(long, value_name = "TIME", value_parser = time)]
     time: Option<i64>,
-    /// Use the state immediately after this transaction, such as 0x100000003. Zxids are hexadecimal, even without 0x.
+    /// Use the state immediately after this transaction, such as 0x100000003.
     #[arg(long, value_name = "ZXID", value_parser = zxid)]
     zxid: Option<Zxid>,
     /// Use the state immediately before this transaction.

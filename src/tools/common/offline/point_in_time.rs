@@ -136,6 +136,29 @@ pub enum PointInTimeError {
         .0.before
     )]
     InGap(LogGap),
+    /// Txns with earlier times follow one with a later time than the requested one.
+    #[error(
+        "that time matches two points, because the servers' clock went back: transaction {} is of {}, and the later transaction {} \
+         is of {}. Use --before {} for the first point, or --zxid {} for the last one. `zkd log` shows what lies between them",
+        .later.zxid, zoned_time(.later.time_ms), .earlier.zxid, zoned_time(.earlier.time_ms), .later.zxid, .earlier.zxid
+    )]
+    ClockWentBack {
+        /// The first txn with a later time.
+        later: TxnHeader,
+        /// The last txn whose time is not later.
+        earlier: TxnHeader,
+    },
+    /// The log is damaged after the first txn with a later time than the requested one.
+    #[error(
+        "{cause}. So it is unknown whether transactions from before that time follow {next}, as after a wrong clock. To stop \
+         there, use --before {next}"
+    )]
+    UnreadableAfter {
+        /// That txn.
+        next: Zxid,
+        /// The damage.
+        cause: LogError,
+    },
 }
 
 /// Finds the last txn before a point in time.
@@ -147,25 +170,7 @@ pub fn find_position(disk: &dyn Disk, point: &PointInTime) -> Result<LogPosition
         PointInTime::Latest => Ok(LogPosition::LATEST),
         PointInTime::After(zxid) => Ok(LogPosition::after(Some(*zxid))),
         PointInTime::Before(zxid) => Ok(LogPosition::after(Some(just_before(*zxid)))),
-        PointInTime::Time(time_ms) => {
-            let mut later: Option<TxnHeader> = None;
-            let mut end_ms = None;
-            let gaps = each_txn(disk, Zxid::ZERO, |entry| {
-                if entry.header.time_ms <= *time_ms {
-                    end_ms = Some(entry.header.time_ms);
-                    return ControlFlow::Continue(());
-                }
-                later = Some(entry.header);
-                ControlFlow::Break(())
-            })?;
-            let Some(next) = later else { return Ok(LogPosition { end_ms, ..LogPosition::LATEST }) };
-            if let Some(gap) = gaps.last()
-                && gap.before == next.zxid
-            {
-                return Err(PointInTimeError::InGap(*gap));
-            }
-            Ok(LogPosition::before(next))
-        }
+        PointInTime::Time(time_ms) => find_time(disk, *time_ms),
         PointInTime::BeforeDelete(path) => {
             let mut search = DeletionSearch::new(path);
             let gaps = each_txn(disk, Zxid::ZERO, |entry| {
@@ -178,6 +183,32 @@ pub fn find_position(disk: &dyn Disk, point: &PointInTime) -> Result<LogPosition
             }
             Ok(LogPosition { deletion: Some(found), ..LogPosition::before(found.first) })
         }
+    }
+}
+
+/// Reads the whole log, because one txn from a wrong clock would hide all that follow it.
+fn find_time(disk: &dyn Disk, time_ms: i64) -> Result<LogPosition, PointInTimeError> {
+    let mut first_later: Option<TxnHeader> = None;
+    let mut last_earlier: Option<TxnHeader> = None;
+    let gaps = each_txn(disk, Zxid::ZERO, |entry| {
+        if entry.header.time_ms <= time_ms {
+            last_earlier = Some(entry.header);
+        } else {
+            first_later.get_or_insert(entry.header);
+        }
+        ControlFlow::Continue(())
+    });
+    let Some(later) = first_later else {
+        gaps?;
+        return Ok(LogPosition { end_ms: last_earlier.map(|txn| txn.time_ms), ..LogPosition::LATEST });
+    };
+    if let Some(earlier) = last_earlier.filter(|earlier| earlier.zxid > later.zxid) {
+        return Err(PointInTimeError::ClockWentBack { later, earlier });
+    }
+    let gaps = gaps.map_err(|cause| PointInTimeError::UnreadableAfter { next: later.zxid, cause })?;
+    match gaps.into_iter().find(|gap| gap.before == later.zxid) {
+        Some(gap) => Err(PointInTimeError::InGap(gap)),
+        None => Ok(LogPosition::before(later)),
     }
 }
 
@@ -346,6 +377,19 @@ mod tests {
         assert_eq!(at(2999), None);
         assert_eq!(find(&disk, PointInTime::Before(Zxid(9))), Some((Some(8), 0)));
         assert_eq!(find(&disk, PointInTime::After(Zxid(9))), Some((Some(9), 0)));
+    }
+
+    #[test]
+    fn a_time_that_a_wrong_clock_has_passed_twice_is_refused_with_both_zxids() {
+        let disk = MemoryDisk::new();
+        let times = [1000, 9000, 2000, 3000, 4000, 9500];
+        write(&disk, &(1..).zip(times).map(|(zxid, time)| (zxid, time, 7, create("/a"))).collect::<Vec<_>>());
+        let refusal = find_position(&disk, &PointInTime::Time(3500)).expect_err("two points").to_string();
+        assert!(refusal.contains("--before 0x2 ") && refusal.contains("--zxid 0x4 "), "{refusal}");
+        assert_eq!(
+            [1500, 9200].map(|time| find(&disk, PointInTime::Time(time))),
+            [Some((Some(1), 0)), Some((Some(5), 0))]
+        );
     }
 
     #[test]

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, bail};
 use jiff::Span;
 use zkd_core::config::parse_duration;
 
-use super::{TypedValue, is_digits, unquoted, warn};
+use super::{TypedValue, is_digits, unquoted};
 
 /// Parses a duration such as 90s, 24h or 30d. A bare number is refused: `--keep-for 30` must not mean seconds.
 pub(crate) fn duration(text: &str) -> anyhow::Result<Duration> {
@@ -16,10 +16,13 @@ pub(crate) fn duration(text: &str) -> anyhow::Result<Duration> {
 
 /// Parses the time for which something is kept. There, `m` can easily be meant as months.
 pub(crate) fn retention(text: &str) -> anyhow::Result<Duration> {
-    let duration = duration(text)?;
-    if let Some(count) = unquoted(text).strip_suffix('m').map(str::trim_end).filter(|count| is_digits(count)) {
+    let read = with_unit(text).filter(|duration| !duration.value.is_zero());
+    let duration = read.ok_or_else(|| invalid(text, "90s, 24h or 30d"))?.require_certain()?;
+    // Beside another unit, as in 1h30m, it is clear.
+    let is_number = |count: &&str| count.replace(',', ".").parse::<f64>().is_ok();
+    if let Some(count) = unquoted(text).strip_suffix('m').map(str::trim_end).filter(is_number) {
         let days = duration.as_secs() / 60 * 31;
-        warn(&format!("{count}m is read as minutes, not months; write {count}min for minutes, or {days}d for months"));
+        bail!("it is ambiguous: write {count}min for minutes, or days such as {days}d for months");
     }
     Ok(duration)
 }
@@ -64,6 +67,17 @@ mod tests {
         assert_eq!(["90s", "24h", "'30d'", "2 weeks"].map(seconds), [90, 86_400, 2_592_000, 1_209_600].map(Some));
         assert_eq!(["", "7", "-1h", "0s", "soon", "1M", "1mo", "P1M"].map(seconds), [None; 8]);
         assert!(with_unit("1,000s").is_some_and(|read| read.warning.is_some()));
+    }
+
+    #[test]
+    fn a_bare_m_is_no_time_to_keep_something() {
+        for text in ["1m", " 6 m", "'1.5m'", "1,000s"] {
+            assert!(retention(text).is_err_and(|error| error.to_string().contains("ambiguous")), "{text}");
+        }
+        assert_eq!(
+            ["1min", "1h30m", "90s"].map(|text| retention(text).ok()),
+            [60, 5400, 90].map(Duration::from_secs).map(Some)
+        );
     }
 
     #[test]

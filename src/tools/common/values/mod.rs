@@ -1,7 +1,7 @@
 //! Parsers for the values that several tools accept (zxids, times, durations, paths, sizes, session ids, logins, settings), and the format of times.
 //!
 //! No text is misread silently. A parser either refuses it and names the accepted forms, or returns a [`TypedValue`], whose warning
-//! shows both readings of an ambiguous text.
+//! shows both readings of an ambiguous text. Where the wrong reading would lose data, the text is refused with that warning.
 
 mod durations;
 mod logins;
@@ -45,6 +45,14 @@ impl<T> TypedValue<T> {
         }
         self.value
     }
+
+    /// Returns the value, unless the user may have meant something else.
+    fn require_certain(self) -> anyhow::Result<T> {
+        match self.warning {
+            Some(readings) => anyhow::bail!("it is ambiguous: {readings}"),
+            None => Ok(self.value),
+        }
+    }
 }
 
 fn warn(warning: &str) {
@@ -83,10 +91,14 @@ fn read_zxid(text: &str) -> Option<TypedValue<Zxid>> {
     Some(TypedValue { value: Zxid(value.try_into().ok()?), warning })
 }
 
-/// Parses a zxid.
+/// Parses a zxid that selects a point in time.
 pub(crate) fn zxid(text: &str) -> anyhow::Result<Zxid> {
     let expected = || format!("invalid zxid {text:?}: expected a hexadecimal number such as 0x100000003");
-    Ok(read_zxid(text).with_context(expected)?.accept())
+    let read = read_zxid(text).with_context(expected)?;
+    if let Some(decimal) = unquoted(text).parse().ok().map(Zxid).filter(|decimal| *decimal != read.value) {
+        anyhow::bail!("it is ambiguous: write {} if it is hexadecimal, or {decimal} if it is decimal", read.value);
+    }
+    Ok(read.value)
 }
 
 /// Parses the id of a session. Java prints those of servers 128 to 255 as negative numbers.
@@ -144,6 +156,13 @@ mod tests {
         let TypedValue { value, warning } = read_zxid("4294967299").expect("valid");
         assert_eq!(value, Zxid(0x42_9496_7299));
         assert!(warning.is_some_and(|warning| warning.contains("0x4294967299") && warning.contains("0x100000003")));
+    }
+
+    #[test]
+    fn a_zxid_to_restore_has_only_one_reading() {
+        let refusal = zxid("4294967299").expect_err("two readings").to_string();
+        assert!(refusal.contains("0x4294967299") && refusal.contains("0x100000003"), "{refusal}");
+        assert_eq!(["7", "10000000a", "0x10"].map(|text| zxid(text).ok()), [7, 0x1_0000_000a, 16].map(Zxid).map(Some));
     }
 
     #[test]

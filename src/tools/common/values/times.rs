@@ -18,11 +18,11 @@ const LAYOUTS: [&str; 6] =
     ["%Y-%m-%d {}", "%Y/%m/%d {}", "%a %b %d {} %Y", "%a %d %b %Y {}", "%a, %d %b %Y {}", "%a %d %b {} %Y"];
 const TIMES_OF_DAY: [&str; 4] = ["%H:%M:%S%.f", "%H:%M", "%I:%M:%S %p", "%I:%M %p"];
 
-/// Parses a time, and returns it in ms since the Unix epoch. A time without a zone is in the local time zone.
+/// Parses a time that selects a point in time, and returns it in ms since the Unix epoch. A time without a zone is in the local time zone.
 pub(crate) fn time(text: &str) -> anyhow::Result<i64> {
     let read = read_time(text, &Zoned::now());
     let read = read.map_err(|why| anyhow!("invalid time {text:?}: {why}; expected for example {TIME_FORMS}"))?;
-    Ok(doubt_whole_day(text, read).accept().as_millisecond())
+    Ok(doubt_whole_day(text, read).require_certain()?.as_millisecond())
 }
 
 /// Adds a warning to a date without a time of day, for the options with which people may mean the end of the day.
@@ -30,7 +30,9 @@ pub(super) fn doubt_whole_day(text: &str, mut read: TypedValue<Timestamp>) -> Ty
     let text = unquoted(text);
     if let Some(date) = text.parse::<Date>().ok().filter(|_| text.len() <= "2026-12-20".len()) {
         read.warning.get_or_insert_with(|| {
-            format!("{text} is read as the start of that day, {date} 00:00; for its end, write \"{date} 23:59:59.999\"")
+            format!(
+                "{text} is read as the start of that day, \"{date} 00:00\"; for its end, write \"{date} 23:59:59.999\""
+            )
         });
     }
     read
@@ -237,6 +239,14 @@ pub(super) mod tests {
         ] {
             let refusal = read_time(text, &now()).expect_err(text).to_string();
             assert!(refusal.contains(cause), "{text}: {refusal}");
+        }
+    }
+
+    #[test]
+    fn a_time_to_restore_has_only_one_reading() {
+        for (text, readings) in [("2026-12-20", ["00:00", "23:59"]), ("2026-12-20 10-15", ["offset", "HH:MM"])] {
+            let refusal = time(text).expect_err(text).to_string();
+            assert!(readings.iter().all(|reading| refusal.contains(reading)), "{refusal}");
         }
     }
 
