@@ -60,7 +60,8 @@ impl Site {
 
     #[track_caller]
     fn verify(&self, backup: &Backup) {
-        succeed(&["backup", "verify", text(&self.location), backup.name()]);
+        let without_key: &[&str] = if backup.manifest().recipients.is_empty() { &[] } else { &["--checksums-only"] };
+        succeed(&[&["backup", "verify", text(&self.location), backup.name()], without_key].concat());
     }
 
     /// Writes, and returns the newest backup once it has that txn.

@@ -122,14 +122,15 @@ fn every_reader_needs_one_of_the_keys() {
     assert_eq!(succeed(&["export", &target]).matches(PASSWORD).count(), 2);
 
     let verify = |options: &[&str]| zkd(&[&["backup", "verify", location], options].concat());
-    assert!(said(&verify(&[]), true).contains("not replayed"));
+    assert!(said(&verify(&[]), false).contains("--checksums-only"));
+    assert!(said(&verify(&["--checksums-only"]), true).contains("not replayed"));
     assert!(!said(&verify(&["--identity", &first.file]), true).contains("not replayed"));
     assert!(!said(&verify(&["--identity", &other.file]), false).contains("damaged"));
     let log = site.files().into_iter().find(|path| path.to_string_lossy().contains("/log.")).expect("a log");
     let mut bytes = fs::read(&log).expect("read");
     *bytes.last_mut().expect("a byte") ^= 1;
     fs::write(&log, bytes).expect("written");
-    assert!(said(&verify(&[]), false).contains(".gz.age is damaged"));
+    assert!(said(&verify(&["--checksums-only"]), false).contains(".gz.age is damaged"));
 }
 
 #[test]

@@ -13,21 +13,21 @@ use crate::support::{ADMIN_SERVER, Client, Ensemble, Server, admin_address, even
 
 /// Runs a command that must fail. Returns what it prints.
 #[track_caller]
-fn refused(arguments: &[&str]) -> String {
+pub(crate) fn refused(arguments: &[&str]) -> String {
     let output = zkd(arguments);
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert_eq!(output.status.code(), Some(1), "{said}");
     said
 }
 
-fn edit_manifest(folder: &Path, change: impl FnOnce(&mut Value)) {
+pub(crate) fn edit_manifest(folder: &Path, change: impl FnOnce(&mut Value)) {
     let file = folder.join("manifest.json");
     let mut manifest = serde_json::from_slice(&fs::read(&file).expect("read")).expect("JSON");
     change(&mut manifest);
     fs::write(file, manifest.to_string()).expect("written");
 }
 
-fn name(backup: &Value) -> &str {
+pub(crate) fn name(backup: &Value) -> &str {
     backup["name"].as_str().expect("a name")
 }
 

@@ -20,6 +20,8 @@ mod backup_encryption;
 mod backup_history;
 mod backup_notice;
 mod backup_random;
+mod backup_retention;
+mod backup_trust;
 mod bench;
 mod clickhouse;
 mod clickhouse_settings;

@@ -41,7 +41,7 @@ fn voters(server: &str) -> Vec<i64> {
 }
 
 /// Starts a new server with the `server.N` lines that a command has `said`.
-fn launch_as_told(server: &mut Server, id: i64, lines: &str, said: &str) {
+pub(crate) fn launch_as_told(server: &mut Server, id: i64, lines: &str, said: &str) {
     let told: Vec<_> = said.lines().map(str::trim).filter(|line| line.starts_with("server.")).collect();
     server.configure(&format!("initLimit=10\nsyncLimit=5\n{lines}{}\n", told.join("\n")));
     fs::write(server.data_dir().join("myid"), id.to_string()).expect("written");

@@ -79,7 +79,9 @@ fn present(all: &[(&str, Option<String>)]) -> Parameters {
 }
 
 requests! {
-    "backup_completed": ReportBackup { zxid: Zxid, age_ms: u64, max_age_ms: Option<u64> } -> Acknowledged;
+    "backup_completed": ReportBackup {
+        zxid: Zxid, age_ms: u64, max_age_ms: Option<u64>, location: Option<String>
+    } -> Acknowledged;
     "leader_move": MoveLeader { to: Option<Sid>, dry_run: bool } -> LeaderMoved;
     "members": ListMembers {} -> MemberList;
     "member_add": AddMember {

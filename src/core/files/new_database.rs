@@ -17,7 +17,7 @@ use crate::database::pipeline::Database;
 use crate::database::storage::Disk;
 use crate::database::storage::disk::write_text;
 use crate::database::storage::epochs::EpochFile;
-use crate::database::storage::last_backup::{BackupEnd, LAST_BACKUP_FILE};
+use crate::database::storage::last_backup::{BackupEnd, BackupPlace, LAST_BACKUP_FILE};
 use crate::database::storage::snapshot::{SnapshotDigest, Trailer};
 use crate::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
 use crate::replication::zab::{Ensemble, EnsembleRecord, EpochHistory, EpochStart};
@@ -91,7 +91,7 @@ impl NewDatabase {
         }
         // Without this record, nobody would be told if the backup job does not come back after the incident.
         if let Some(end) = BackupEnd::read(old) {
-            write_text(new, LAST_BACKUP_FILE, &end.text())?;
+            write_text(new, LAST_BACKUP_FILE, &end.text(&BackupPlace::read_all(old)))?;
         }
         self.protections.as_ref().map_or(Ok(()), |saved| write_text(new, SavedSettings::FILE, &saved.text()))
     }

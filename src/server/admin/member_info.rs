@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use zkd_client::admin_api::overview::{KnownMember, LastBackup, MemberInfo, MemberPorts, SharingState};
+use zkd_client::admin_api::overview::{BackupSource, KnownMember, LastBackup, MemberInfo, MemberPorts, SharingState};
 use zkd_core::config::{HostPort, ServerSpec};
 use zkd_core::metrics::{Warning, WarningKind};
 use zkd_core::replication::peer::{Input, Mode, RoleStatus};
@@ -25,9 +25,10 @@ pub(super) fn info(view: &ServerView, reader: &PathReader) -> String {
     }
     let quorum_credentials = info.quorum_credentials.take();
     let warning_kinds = std::mem::take(&mut info.warning_kinds);
+    let backup_source = info.backup_source.take();
+    let response = InfoResponse { id: info.id, info, quorum_credentials, warning_kinds, backup_source };
     // Serialising cannot fail: all keys are strings.
-    serde_json::to_string(&InfoResponse { id: info.id, info, quorum_credentials, warning_kinds }).unwrap_or_default()
-        + "\n"
+    serde_json::to_string(&response).unwrap_or_default() + "\n"
 }
 
 fn owned(values: &BTreeMap<&str, String>) -> BTreeMap<String, String> {
@@ -44,6 +45,8 @@ struct InfoResponse {
     quorum_credentials: Option<QuorumCredentials>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     warning_kinds: BTreeMap<String, WarningKind>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup_source: Option<BackupSource>,
 }
 
 pub(super) fn member_info(view: &ServerView, reader: &PathReader) -> MemberInfo {
@@ -136,6 +139,7 @@ pub(super) fn member_info(view: &ServerView, reader: &PathReader) -> MemberInfo 
         drain_paused: state.drain_paused,
         leader_priority: view.settings.get().quorum.leader_priority,
         backup,
+        backup_source: backup_source(view),
         ports: Some(own_ports(view)),
         has_groups: ensemble.is_some_and(|ensemble| !ensemble.is_majority()),
         observers: role_status.observers().map(|sid| sid.0).collect(),
@@ -214,6 +218,19 @@ pub(super) fn client_ports(view: &ServerView) -> [Option<HostPort>; 2] {
         Option::clone(&view.secure_address.get())
             .or_else(|| client.filter(|_| view.settings.get().tls.client_unification)),
     ]
+}
+
+/// `None` without an admin server, from which backups are read.
+fn backup_source(view: &ServerView) -> Option<BackupSource> {
+    let port = view.info.admin_url.as_ref()?.port;
+    let repair = &view.metrics.repair;
+    let doubts = [&repair.is_tree_suspect, &repair.is_outvoted, &repair.digests_differ];
+    Some(BackupSource {
+        host: format!("{}:{port}", rustix::system::uname().nodename().to_string_lossy()),
+        directory: view.backup.directory_id.map(|id| format!("{id:016x}")),
+        locations: view.backup.places().iter().map(ToString::to_string).collect(),
+        is_tree_suspect: doubts.iter().any(|doubt| doubt.load(Relaxed)),
+    })
 }
 
 /// The name of the host socket, which is random and so identifies this process.

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use jiff::Timestamp;
 
 use super::compare::{HistoryMatch, compare};
 use super::servers::Servers;
@@ -29,7 +28,7 @@ pub(super) fn open_or_wait(
     recipients: Option<&AgeRecipients>,
     servers: &Servers,
 ) -> anyhow::Result<WriterTurn> {
-    let asked = Timestamp::now();
+    let mut asked = None;
     let began = Instant::now();
     let mut complete_since = None;
     loop {
@@ -37,9 +36,15 @@ pub(super) fn open_or_wait(
             Err(error @ WriteError::InUse(_)) => error,
             opened => return Ok(WriterTurn::Own(Box::new(opened?))),
         };
+        let asked = *asked.get_or_insert_with(|| {
+            // Any response shows the servers' clock, by which the other process may record its progress.
+            let _responds = servers.urls().iter().any(|url| servers.sends_log(url).is_ok());
+            servers.clocks().earliest()
+        });
         let backups = Location::open(address)?.catalog()?.backups;
         if let Some(latest) = Timeline(&backups).latest()
             && latest.complete_until() >= asked
+            && !servers.clocks().is_in_future(latest.complete_until())
         {
             if recipients.is_some_and(|recipients| latest.manifest().recipients != recipients.names()) {
                 bail!("{in_use}; it does not encrypt as this command asks, so restart it with these options");

@@ -72,13 +72,14 @@ pub(super) struct Copied {
 }
 
 impl Copier {
-    pub(super) const fn new(
+    pub(super) fn new(
         servers: Servers,
-        writer: BackupWriter,
+        mut writer: BackupWriter,
         notifier: BackupNotifier,
         accepts_new_ensemble: bool,
         shows_progress: bool,
     ) -> Self {
+        writer.origin = servers.origin();
         Self {
             servers,
             writer,
@@ -93,6 +94,13 @@ impl Copier {
         }
     }
 
+    /// Asks for the current members, and for their state.
+    pub(super) fn discover(&mut self) -> anyhow::Result<()> {
+        self.servers.discover()?;
+        self.writer.origin = self.servers.origin();
+        Ok(())
+    }
+
     /// Whether the servers have been found to be the location's ensemble.
     pub(super) const fn is_known_ensemble(&self) -> bool {
         self.is_known_ensemble
@@ -103,9 +111,10 @@ impl Copier {
         if self.is_known_ensemble { self.writer.current() } else { None }
     }
 
-    /// The URLs of the members, beginning with the one that answered last.
+    /// The URLs of the members, beginning with the one that answered last. Those that doubt their tree are used only if all do.
     fn members(&self) -> Vec<AdminUrl> {
         let mut members = self.servers.urls().to_vec();
+        members.retain(|url| self.servers.is_suspect(url) == self.writer.origin.is_suspect);
         let preferred = members.iter().position(|url| Some(url) == self.preferred.as_ref());
         members.rotate_left(preferred.unwrap_or_default());
         members
@@ -127,7 +136,10 @@ impl Copier {
     fn completed(&self, url: &AdminUrl) {
         let Some(backup) = self.writer.current() else { return };
         tracing::debug!(from = %url, until = %backup.complete_until(), "the backup is up to date");
-        self.notifier.report(self.servers.urls(), backup);
+        // The alerts about an old backup must not be silenced by one that can be wrong.
+        if !backup.manifest().is_suspect {
+            self.notifier.report(self.servers.urls(), backup, self.writer.place(), self.servers.clocks());
+        }
     }
 
     fn log_end(&self) -> Option<Zxid> {
@@ -137,6 +149,9 @@ impl Copier {
     /// Begins a new backup with a snapshot of the first member that gives one.
     pub(super) fn copy_snapshot(&mut self) -> anyhow::Result<Copied> {
         self.idle = None;
+        if !self.is_known_ensemble {
+            self.writer.check_beginning(self.accepts_new_ensemble)?;
+        }
         let mut failures = Vec::new();
         for url in self.members() {
             match self.copy_snapshot_of(&url) {
@@ -164,13 +179,12 @@ impl Copier {
         if self.is_known_ensemble || self.writer.current().is_none() {
             self.writer.remove_half_written();
         }
-        let asked = Timestamp::now();
         let has_log = self.servers.sends_log(url)?;
+        let asked = self.servers.clocks().earliest();
         let mut origin = SnapshotOrigin {
             zxid: Zxid::ZERO,
             server: from.clone(),
-            members: self.servers.addresses(),
-            ensemble_id: if has_log { self.servers.ensemble_id(url) } else { None },
+            has_log,
             taken: asked,
             last_txn: None,
             relation: Relation::Unknown,
@@ -180,22 +194,24 @@ impl Copier {
             let made = self.servers.make_snapshot(url)?;
             // Only the headers are needed: they give the zxid if the server declined to take another snapshot.
             let zxid = self.servers.snapshot_file(url, made)?.zxid;
-            origin.taken = Timestamp::now();
+            origin.taken = self.servers.clocks().latest();
             origin.last_txn = txn_at(&self.servers, url, zxid)?;
             origin.zxid = zxid;
-            origin.relation = self.finish_log(url, zxid)?;
+            if !self.writer.has_other_members() {
+                origin.relation = self.finish_log(url, zxid)?;
+            }
             let is_backed_up = self.writer.current().is_some_and(|backup| {
                 zxid < backup.manifest().log_end() || zxid == backup.manifest().snapshot().first_zxid
             });
             match origin.relation {
-                Relation::Continues if self.writer.has_other_recipients() && Some(zxid) < self.log_end() => {
-                    bail!(
-                        "the changed encryption keys need a new backup, and {from} declines to take a newer \
-                        snapshot for now"
-                    )
+                Relation::Continues
+                    if let Some(why) = self.writer.why_kind_differs()
+                        && Some(zxid) < self.log_end() =>
+                {
+                    bail!("a new backup is needed because {why}, and {from} declines to take a newer snapshot for now")
                 }
                 Relation::Continues
-                    if is_backed_up && !self.writer.has_other_recipients() && !self.writer.is_damaged() =>
+                    if is_backed_up && self.writer.why_kind_differs().is_none() && !self.writer.is_damaged() =>
                 {
                     return Ok(Copied { from, zxid, znodes: None });
                 }
@@ -213,8 +229,9 @@ impl Copier {
         };
         if !has_log {
             origin.zxid = download.zxid;
-            origin.taken = Timestamp::now();
+            origin.taken = self.servers.clocks().latest();
         }
+        self.writer.clocks = self.servers.clocks();
         let znodes = store(&mut self.writer, download, &origin, self.shows_progress)?;
         if !has_log {
             self.writer.confirm(asked)?;
@@ -295,16 +312,22 @@ impl Copier {
 
     /// Adds the next txns to the current backup, up to `until`. If there are none, the server waits for some seconds.
     pub(super) fn follow(&mut self, wait_seconds: u64, until: Option<Zxid>) -> anyhow::Result<Followed> {
+        if self.writer.has_other_members() {
+            let why = "it was copied from other members".to_owned();
+            self.gap_reason = Some(why.clone());
+            return Ok(Followed::NeedsSnapshot(why));
+        }
         let mut gap = None;
         let mut other_history = None;
         let mut has_no_log = false;
         let mut failures = Vec::new();
         for url in self.members() {
-            let asked = Timestamp::now();
+            let asked = Instant::now();
             match self.follow_member(&url, wait_seconds, until) {
                 Ok(Followed::Nothing) if until.is_none() => {
-                    let waited = asked.checked_add(Duration::from_secs(wait_seconds)).unwrap_or(asked);
-                    return self.confirm(&url, waited.min(Timestamp::now()));
+                    let since_wait = asked.elapsed().saturating_sub(Duration::from_secs(wait_seconds));
+                    let now = self.servers.clocks().earliest();
+                    return self.confirm(&url, now.checked_sub(since_wait).unwrap_or(now));
                 }
                 Ok(Followed::Added(part)) => {
                     if until.is_none() {
@@ -403,12 +426,13 @@ impl Copier {
             }
         }
         let is_wanted = answer.zxid("first_zxid").is_some_and(|first| until.is_none_or(|until| first <= until));
-        if is_wanted && self.writer.has_other_recipients() {
-            return Ok(Followed::NeedsSnapshot("the encryption keys have changed".to_owned()));
+        if is_wanted && let Some(why) = self.writer.why_kind_differs() {
+            return Ok(Followed::NeedsSnapshot(why.to_owned()));
         }
         if is_wanted && self.writer.is_damaged() {
             return Ok(Followed::NeedsSnapshot("it is damaged".to_owned()));
         }
+        self.writer.clocks = self.servers.clocks();
         let added = if is_wanted { self.writer.add_log(answer, until) } else { Ok(None) };
         if !has_txns && wait_seconds > 0 {
             // An earlier comparison keeps its time, so that it expires.

@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use zkd_client::admin_api::http_client::{AdminUrl, Connector};
-use zkd_client::admin_api::overview::{Absence, Member, NamedServer, Route, Targets, collect};
+use zkd_client::admin_api::overview::{Absence, Member, MemberInfo, NamedServer, Route, Targets, collect};
 
 use crate::common::remote::{Remote, admin_of};
 
@@ -12,6 +12,8 @@ pub(super) struct Discovery {
     pub(super) urls: Vec<AdminUrl>,
     /// The named ports that have not responded. Each may be an admin port or a client port, so nothing is requested from it.
     pub(super) unidentified: Vec<AdminUrl>,
+    /// What the servers at `urls` have told about themselves.
+    pub(super) infos: Vec<(AdminUrl, MemberInfo)>,
 }
 
 /// Why no admin server is known. Each has the reasons of all named servers.
@@ -46,10 +48,12 @@ pub(super) async fn admin_servers(
     let mut all = Vec::new();
     let mut unidentified = Vec::new();
     let mut reasons = Vec::new();
+    let mut infos = Vec::new();
     for (server, members) in targets.servers.iter().zip(&surveys) {
         let member = members.iter().find(|member| member.named).cloned().unwrap_or_default();
         let why = match named_admin(server, &member) {
             Ok(url) => {
+                infos.extend(member.info.map(|info| (url.clone(), info)));
                 all.push(url);
                 continue;
             }
@@ -70,6 +74,7 @@ pub(super) async fn admin_servers(
     }
     let members = || surveys.iter().flatten();
     all.extend(members().filter_map(|member| member.admin.clone()));
+    infos.extend(members().filter_map(|member| member.admin.clone().zip(member.info.clone())));
     if members().all(|member| member.info.is_none()) {
         all.extend_from_slice(earlier);
     }
@@ -86,7 +91,7 @@ pub(super) async fn admin_servers(
             urls.push(url);
         }
     }
-    Ok(Discovery { urls, unidentified })
+    Ok(Discovery { urls, unidentified, infos })
 }
 
 /// The members that each named server leads to. Each is asked on its own, so that each result can be matched with its address.

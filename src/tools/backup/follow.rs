@@ -3,14 +3,15 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use indicatif::{HumanBytes, HumanCount};
 use jiff::Timestamp;
 use serde::Serialize;
 
 use super::copier::{Copied, Copier, Followed};
 use super::housekeeping::{Housekeeper, Housekeeping};
-use crate::backup::store::{Backup, WriteError};
+use super::retention::Present;
+use crate::backup::store::{Backup, Clocks, WriteError};
 
 /// The longest that a server waits for the next txn before it answers that there is none, in seconds.
 const WAIT_SECONDS: u64 = 30;
@@ -25,6 +26,10 @@ const RETRIES_MAX: u32 = 3;
 const REPEAT_AFTER: Duration = Duration::from_secs(600);
 const NO_LOG: &str =
     "the servers cannot send their log, so snapshots can be restored, but no point in time between them";
+pub(super) const SUSPECT: &str = "the backup is marked as suspect, because no member's tree has passed its digest check. No old \
+    backup is removed until one has. Follow \"Digest mismatch\" in the troubleshooting guide";
+/// A continuous backup asks for the state of the members at least this often.
+const DISCOVER_EVERY: Duration = Duration::from_secs(300);
 /// A response with fewer bytes of txns than this contains all committed txns.
 const FULL_ANSWER_BYTES: u64 = 8 << 20;
 
@@ -92,11 +97,21 @@ impl fmt::Display for BackupSummary {
 pub(super) fn copy_once(
     copier: &mut Copier,
     snapshot_every: Option<Duration>,
-    housekeeping: &Housekeeping,
+    housekeeping: &mut Housekeeping,
 ) -> anyhow::Result<BackupSummary> {
+    let previous_run = last_run(copier);
+    let continued = copier.writer.current().map(|backup| backup.name().to_owned());
     let mut retries = 0;
     let summary = loop {
-        let result = try_once(copier, snapshot_every);
+        let result = try_once(copier, snapshot_every).and_then(|summary| {
+            let Some(damage) = copier.own_backup().map_or(Ok(None), |backup| housekeeping.find_damage(backup))? else {
+                return Ok(summary);
+            };
+            // If what was just written is damaged, further backups would only pile up.
+            ensure!(summary.name == continued, damage);
+            tracing::warn!("{damage}; it is left as it is");
+            Err(copier.writer.note_damage(damage).into())
+        });
         let tries_again =
             result.is_err() && retries < RETRIES_MAX && copier.writer.reload_if_in_doubt().unwrap_or(false);
         if !tries_again {
@@ -107,9 +122,18 @@ pub(super) fn copy_once(
     if let Some(current) = copier.own_backup() {
         copier.writer.remove_half_written();
         let name = current.name();
-        housekeeping.run(name).with_context(|| format!("the backup {name} is stored, but old files remain"))?;
+        ensure!(!current.manifest().is_suspect, "{name}: {SUSPECT}");
+        let present = Present::new(copier.servers.clocks(), previous_run);
+        housekeeping
+            .run(name, present)
+            .with_context(|| format!("the backup {name} is stored, but old files remain"))?;
     }
     Ok(summary)
+}
+
+/// The last time that the location has recorded.
+fn last_run(copier: &Copier) -> Option<Timestamp> {
+    copier.writer.current().map(|backup| backup.complete_until().max(backup.manifest().created))
 }
 
 fn try_once(copier: &mut Copier, snapshot_every: Option<Duration>) -> anyhow::Result<BackupSummary> {
@@ -152,12 +176,15 @@ pub(super) fn follow(
     housekeeping: Housekeeping,
 ) -> anyhow::Result<()> {
     let members = copier.servers.watch_members()?;
+    let previous_run = last_run(copier);
     let mut follower = Follower {
         copier,
         snapshot_every,
         log_every,
         housekeeper: Housekeeper::start(housekeeping)?,
         needs_housekeeping: true,
+        previous_run,
+        discovered_at: Instant::now(),
         // Assume at first that the servers can send their log.
         has_log: true,
         last_snapshot: None,
@@ -188,7 +215,8 @@ pub(super) fn follow(
                 follower.request_housekeeping();
             }
             Err(error) => {
-                let is_refused = matches!(error.downcast_ref(), Some(WriteError::OtherEnsemble(_)));
+                let is_refused =
+                    matches!(error.downcast_ref(), Some(WriteError::OtherEnsemble(_) | WriteError::InDoubt(_)));
                 if is_refused && !follower.copier.is_known_ensemble() {
                     return Err(error);
                 }
@@ -209,6 +237,9 @@ struct Follower<'a> {
     housekeeper: Housekeeper,
     /// Housekeeping is due at the start, and after each snapshot.
     needs_housekeeping: bool,
+    /// What [`last_run`] was before then.
+    previous_run: Option<Timestamp>,
+    discovered_at: Instant,
     has_log: bool,
     /// When the last snapshot was taken. It is not stored if nothing had changed.
     last_snapshot: Option<Instant>,
@@ -224,18 +255,21 @@ impl Follower<'_> {
             && let Some(current) = self.copier.own_backup()
         {
             self.copier.writer.remove_half_written();
-            self.housekeeper.request(current);
+            self.housekeeper.request(current, Present::new(self.copier.servers.clocks(), self.previous_run));
             self.needs_housekeeping = false;
         }
     }
 
     /// Asks for the members if none is known, or if those that are known `may_be_outdated`. Fails only if none is known then.
     fn find_members(&mut self, may_be_outdated: bool) -> anyhow::Result<()> {
-        let servers = &mut self.copier.servers;
-        if servers.urls().is_empty() {
-            return servers.discover();
+        if self.copier.servers.urls().is_empty() {
+            return self.copier.discover();
         }
-        if may_be_outdated && let Err(error) = servers.discover() {
+        if !may_be_outdated && self.discovered_at.elapsed() < DISCOVER_EVERY {
+            return Ok(());
+        }
+        self.discovered_at = Instant::now();
+        if let Err(error) = self.copier.discover() {
             tracing::debug!("cannot find the current members: {error:#}");
         }
         Ok(())
@@ -243,6 +277,9 @@ impl Follower<'_> {
 
     fn step(&mut self) -> anyhow::Result<()> {
         let before = self.current_name();
+        if let Some(damage) = self.copier.writer.current().and_then(|backup| self.housekeeper.damage_in(backup)) {
+            return Err(self.copier.writer.note_damage(damage).into());
+        }
         self.copier.writer.reload_if_in_doubt()?;
         if self.current_name() != before {
             // That snapshot belongs to a backup that is no longer the current one, so it must not delay the next.
@@ -279,7 +316,13 @@ impl Follower<'_> {
     }
 
     fn copy_snapshot(&mut self) -> anyhow::Result<()> {
+        // A member may have begun to doubt its tree.
+        self.find_members(self.discovered_at.elapsed() > PAUSE_FIRST)?;
+        self.previous_run = last_run(self.copier);
         let copied = self.copier.copy_snapshot()?;
+        if self.copier.writer.origin.is_suspect {
+            tracing::error!("{SUSPECT}");
+        }
         self.has_log = true;
         self.last_snapshot = Some(Instant::now());
         let Copied { from, zxid, znodes } = copied;
@@ -300,8 +343,10 @@ impl Follower<'_> {
 
 fn is_due(current: Option<&Backup>, every: Duration) -> bool {
     let Some(backup) = current else { return true };
-    let age = Timestamp::now().duration_since(backup.manifest().created);
-    Duration::try_from(age).is_ok_and(|age| age >= every)
+    let created = backup.manifest().created;
+    // Otherwise one run with a clock that was ahead would put off all snapshots.
+    Clocks::default().is_in_future(created)
+        || Duration::try_from(Timestamp::now().duration_since(created)).is_ok_and(|age| age >= every)
 }
 
 /// A run of consecutive failures.

@@ -60,6 +60,9 @@ pub(super) fn print(args: &ListArgs, catalog: &Catalog, backups: &[(&Backup, Opt
         if state.is_none() && !backup.manifest().recipients.is_empty() {
             let _ = writeln!(text, "  encrypted to {}", show_keys(&backup.manifest().recipients));
         }
+        if state.is_none() && backup.manifest().is_suspect {
+            text.push_str("  suspect: its server's tree had failed its digest check\n");
+        }
         if let Some(gap) = timeline.gap_before(backup) {
             let older = timeline.older_than(backup).first();
             let is_other = older.is_some_and(|older| older.ensemble() != backup.ensemble());
@@ -90,6 +93,7 @@ fn to_json(timeline: Timeline<'_>, backup: &Backup, state: Option<&str>) -> Valu
         "gap_before": gap,
         "ensemble": backup.ensemble(),
         "recipients": backup.manifest().recipients,
+        "suspect": backup.manifest().is_suspect,
         "bytes": backup.bytes(),
         "server": backup.manifest().server,
         "created": backup.manifest().created.to_string(),

@@ -18,6 +18,7 @@ pub(super) mod key_args;
 mod list;
 mod member_watch;
 mod notifier;
+mod origin;
 mod retention;
 mod servers;
 pub mod store;
@@ -27,7 +28,7 @@ use std::env;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 use rustix::process::setpriority_process;
 use zkd_client::admin_api::http_client::Credentials;
@@ -48,7 +49,7 @@ use self::notifier::BackupNotifier;
 use self::retention::RetentionConfig;
 use self::servers::Servers;
 use self::verify::VerifyArgs;
-use crate::backup::store::{BackupWriter, Location};
+use crate::backup::store::{BackupWriter, Checksums, Location};
 use crate::common::connect_args::ConnectArgs;
 use crate::common::values::duration;
 
@@ -95,7 +96,8 @@ pub struct BackupArgs {
     /// With --continuous, how long to collect transactions before writing them to the backup.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "3s")]
     log_every: Duration,
-    /// Accept servers that are not known to be the ensemble of this location, for example after its data was erased on purpose.
+    /// Accept servers that are not known to be the ensemble of this location, for example after its data was erased on purpose, or
+    /// begin anew in a location that was emptied.
     ///
     /// The existing backups are kept, and --keep and --keep-for do not remove them. Use this option once, and not in a schedule.
     #[arg(long)]
@@ -155,8 +157,14 @@ fn copy(args: &BackupArgs) -> anyhow::Result<ExitCode> {
         tracing::debug!(%error, "cannot lower the priority of this process");
     }
     // The location is opened only after the writer, which creates a missing directory.
-    let housekeeping =
-        || anyhow::Ok(Housekeeping { location: Location::open(location)?, keep: args.keep.clone(), interrupt });
+    let housekeeping = || {
+        anyhow::Ok(Housekeeping {
+            location: Location::open(location)?,
+            keep: args.keep.clone(),
+            interrupt,
+            checksums: Checksums::default(),
+        })
+    };
     if args.continuous {
         let writer = BackupWriter::open_for(location, recipients.as_ref())?;
         let mut copier = Copier::new(servers, writer, notifier, args.new_ensemble, false);
@@ -167,9 +175,15 @@ fn copy(args: &BackupArgs) -> anyhow::Result<ExitCode> {
     let summary = match open_or_wait(location, recipients.as_ref(), &servers)? {
         WriterTurn::Own(writer) => {
             let mut copier = Copier::new(servers, *writer, notifier, args.new_ensemble, true);
-            follow::copy_once(&mut copier, args.snapshot_every, &housekeeping()?)?
+            follow::copy_once(&mut copier, args.snapshot_every, &mut housekeeping()?)?
         }
-        WriterTurn::Done(backup) => BackupSummary::of_other_process(&backup),
+        WriterTurn::Done(backup) => {
+            if let Some(damage) = housekeeping()?.find_damage(&backup)? {
+                bail!("{damage}; restart the zkd backup that writes there, so that it begins a new backup");
+            }
+            ensure!(!backup.manifest().is_suspect, follow::SUSPECT);
+            BackupSummary::of_other_process(&backup)
+        }
     };
     print_text(&if json { json_line(&summary)? } else { format!("{summary}\n") });
     Ok(ExitCode::SUCCESS)

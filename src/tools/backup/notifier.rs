@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use hyper::StatusCode;
-use jiff::Timestamp;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use zkd_client::admin_api::http_client::{AdminError, AdminUrl, Connector};
 use zkd_client::admin_api::{Action, ReportBackup};
+use zkd_core::database::storage::last_backup::BackupPlace;
 use zkd_core::wire::ids::Zxid;
 use zkd_io::terminal::signals::runtime;
 
-use crate::backup::store::Backup;
+use crate::backup::store::{Backup, Clocks};
 
 /// The pause between two reports. The last report of a run does not wait for it.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
@@ -30,8 +30,8 @@ const OVERDUE_AFTER: Duration = Duration::from_secs(120);
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Refused {
     Login,
-    /// Releases up to 0.4.0 do not know the parameter `max_age_ms`.
-    MaxAge,
+    /// 0.6.0 does not know the parameter `location`.
+    Location,
 }
 
 struct Refusal {
@@ -43,7 +43,10 @@ struct Refusal {
 struct BackupNotice {
     members: Vec<AdminUrl>,
     zxid: Zxid,
-    complete_until: Timestamp,
+    /// How old the backup was at `made_at`.
+    age: Duration,
+    made_at: Instant,
+    place: BackupPlace,
 }
 
 /// Sends the reports. Dropping it waits for the last one.
@@ -62,11 +65,11 @@ impl BackupNotifier {
     }
 
     /// Reports the end of a backup, soon.
-    pub(super) fn report(&self, members: &[AdminUrl], backup: &Backup) {
+    pub(super) fn report(&self, members: &[AdminUrl], backup: &Backup, place: BackupPlace, clocks: Clocks) {
         let Some((sender, _)) = &self.0 else { return };
         let zxid = backup.last_zxid();
-        let complete_until = backup.complete_until();
-        let _ended = sender.send(BackupNotice { members: members.to_vec(), zxid, complete_until });
+        let age = clocks.earliest().duration_since(backup.complete_until()).try_into().unwrap_or_default();
+        let _ended = sender.send(BackupNotice { members: members.to_vec(), zxid, age, made_at: Instant::now(), place });
     }
 }
 
@@ -92,8 +95,9 @@ fn report_all(runtime: &Runtime, connector: &Connector, notices: &Receiver<Backu
             |url: &AdminUrl, what| refusals.iter().any(|refusal| refusal.member == *url && refusal.what == what);
         notice.members.retain(|url| !has_refused(url, Refused::Login));
         let reports = notice.members.iter().map(|url| {
-            let max_age_ms = if has_refused(url, Refused::MaxAge) { None } else { max_age_ms };
-            report_to(connector, url, &notice, max_age_ms)
+            let location = (!has_refused(url, Refused::Location)).then(|| notice.place.to_string());
+            let age_ms = (notice.age + notice.made_at.elapsed()).as_millis().try_into().unwrap_or(0);
+            report_to(connector, url, ReportBackup { zxid: notice.zxid, age_ms, max_age_ms, location })
         });
         let outcomes = runtime.block_on(join_all(reports));
         for (member, refused) in notice.members.into_iter().zip(outcomes) {
@@ -106,31 +110,20 @@ fn report_all(runtime: &Runtime, connector: &Connector, notices: &Receiver<Backu
 }
 
 /// Reports to one member, and returns what it has refused.
-async fn report_to(
-    connector: &Connector,
-    url: &AdminUrl,
-    notice: &BackupNotice,
-    max_age_ms: Option<u64>,
-) -> Option<Refused> {
-    match send(connector, url, notice, max_age_ms).await? {
+async fn report_to(connector: &Connector, url: &AdminUrl, report: ReportBackup) -> Option<Refused> {
+    match send(connector, url, &report).await? {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Some(Refused::Login),
-        StatusCode::BAD_REQUEST if max_age_ms.is_some() => {
-            send(connector, url, notice, None).await;
-            Some(Refused::MaxAge)
+        StatusCode::BAD_REQUEST if report.location.is_some() => {
+            send(connector, url, &ReportBackup { location: None, ..report }).await;
+            Some(Refused::Location)
         }
         _ => None,
     }
 }
 
 /// Returns the status of a refusal.
-async fn send(
-    connector: &Connector,
-    url: &AdminUrl,
-    notice: &BackupNotice,
-    max_age_ms: Option<u64>,
-) -> Option<StatusCode> {
-    let age_ms = Timestamp::now().duration_since(notice.complete_until).as_millis().try_into().unwrap_or(0);
-    let parameters = ReportBackup { zxid: notice.zxid, age_ms, max_age_ms }.parameters();
+async fn send(connector: &Connector, url: &AdminUrl, report: &ReportBackup) -> Option<StatusCode> {
+    let parameters = report.parameters();
     let sent = timeout(REPORT_TIMEOUT, connector.act((url, None), ReportBackup::NAME, &parameters, drop)).await;
     let Ok(Err(error)) = sent else { return None };
     tracing::debug!(member = %url, %error, "cannot report the backup to a member");

@@ -1,5 +1,6 @@
 //! Downloads snapshots and txns from an ensemble's admin servers. All calls block, and Ctrl-C interrupts them.
 
+use std::cell::Cell;
 use std::future::Future;
 use std::io::{self, Read};
 use std::time::Duration;
@@ -8,8 +9,9 @@ use bytes::{Buf, Bytes};
 use futures_util::future::join_all;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_RANGE, HeaderMap, HeaderValue, RANGE};
+use hyper::header::{CONTENT_RANGE, DATE, HeaderMap, HeaderValue, RANGE};
 use hyper::{Method, StatusCode};
+use jiff::fmt::rfc2822::DateTimeParser;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 use zkd_client::admin_api::http_client::AdminUrl;
@@ -20,6 +22,8 @@ use zkd_io::terminal::safe_text::Safe;
 
 use super::discovery::admin_servers;
 use super::member_watch::MemberWatch;
+use super::origin::{is_suspect, origin_of};
+use crate::backup::store::{BackupOrigin, Clocks};
 use crate::common::remote::Remote;
 
 /// How long a server may take to connect, or to send the next bytes, by default.
@@ -51,6 +55,10 @@ pub(super) struct Servers {
     ever_found: Vec<AdminUrl>,
     /// The members that refused the login when they were asked for newer txns.
     refusing: Vec<AdminUrl>,
+    /// What the members told when they were last found.
+    infos: Vec<(AdminUrl, MemberInfo)>,
+    /// By the last response.
+    clocks: Cell<Clocks>,
 }
 
 /// A response without an error. Its body is read while it arrives.
@@ -87,8 +95,16 @@ impl AskError {
 }
 
 impl Servers {
-    pub(super) const fn new(remote: Remote, interrupt: Interrupt) -> Self {
-        Self { remote, interrupt, urls: Vec::new(), ever_found: Vec::new(), refusing: Vec::new() }
+    pub(super) fn new(remote: Remote, interrupt: Interrupt) -> Self {
+        Self {
+            remote,
+            interrupt,
+            urls: Vec::new(),
+            ever_found: Vec::new(),
+            refusing: Vec::new(),
+            infos: Vec::new(),
+            clocks: Cell::default(),
+        }
     }
 
     /// Asks the named servers for the current members.
@@ -100,6 +116,10 @@ impl Servers {
         let found = self.wait(admin_servers(&self.remote, &mut targets, &self.urls))??;
         self.remote.targets = targets;
         self.urls = found.urls;
+        // If nobody has responded, what they have told before is still the best that is known.
+        if !found.infos.is_empty() {
+            self.infos = found.infos;
+        }
         for url in self.urls.iter().chain(&found.unidentified) {
             self.ever_found.retain(|known| known != url);
             self.ever_found.push(url.clone());
@@ -122,9 +142,31 @@ impl Servers {
         &self.urls
     }
 
-    /// The addresses by which backups may know this ensemble.
-    pub(super) fn addresses(&self) -> Vec<String> {
-        self.ever_found.iter().map(Self::name).collect()
+    pub(super) fn origin(&self) -> BackupOrigin {
+        origin_of(&self.urls, &self.ever_found, &self.infos)
+    }
+
+    /// Whether this member doubts its own tree.
+    pub(super) fn is_suspect(&self, url: &AdminUrl) -> bool {
+        self.infos.iter().any(|(at, info)| at == url && is_suspect(info))
+    }
+
+    pub(super) fn clocks(&self) -> Clocks {
+        self.clocks.get()
+    }
+
+    fn compare_clocks(&self, url: &AdminUrl, headers: &HeaderMap) {
+        let date = headers.get(DATE).and_then(|date| DateTimeParser::new().parse_timestamp(date).ok());
+        let Some(clocks) = date.map(Clocks::compare) else { return };
+        if self.clocks.replace(clocks).difference().is_none()
+            && let Some(ahead) = clocks.difference()
+        {
+            tracing::warn!(
+                server = Self::name(url),
+                ahead_seconds = ahead.as_secs(),
+                "the clocks of this host and of the server differ; backups record the earlier time as their end"
+            );
+        }
     }
 
     /// A server as a person names it: HOST:PORT.
@@ -166,6 +208,7 @@ impl Servers {
         let response = self.wait_for(url, sent)?;
         let (head, body) = response.map_err(|error| lost(NoResponse::from(error).to_string()))?.into_parts();
         let status = head.status;
+        self.compare_clocks(url, &head.headers);
         let mut answer =
             AdminResponse { servers: self, url: url.clone(), status, headers: head.headers, body, piece: Bytes::new() };
         if status.is_success() {
@@ -213,14 +256,6 @@ impl Servers {
     /// Asks for the end of a snapshot file.
     pub(super) fn snapshot_from(&self, url: &AdminUrl, zxid: Zxid, offset: u64) -> Result<AdminResponse<'_>, AskError> {
         self.get_from(url, &format!("snapshot_file?zxid={zxid}"), offset, self.timeout_or(TIMEOUT))
-    }
-
-    /// The identity of a server's ensemble, if it reports one.
-    pub(super) fn ensemble_id(&self, url: &AdminUrl) -> Option<String> {
-        let response = self.get(url, "info", self.timeout_or(TIMEOUT)).ok()?;
-        let body = io::BufReader::new(response.take(ERROR_BYTES_MAX));
-        let info: MemberInfo = serde_json::from_reader(body).ok()?;
-        info.ensemble_id
     }
 
     /// Whether a server can send its log: zkd can, Apache cannot.

@@ -13,7 +13,7 @@ use zkd_io::terminal::print_error_line;
 
 use super::key_args::IdentityArgs;
 use super::list::{ListArgs, print};
-use crate::backup::store::{Backup, Location, Timeline};
+use crate::backup::store::{Backup, Clocks, Location, Timeline};
 use crate::common::connect_args::wants_json;
 use crate::common::load::load_database;
 use crate::common::offline::{LogPosition, zoned_time};
@@ -22,8 +22,8 @@ use crate::common::values::duration;
 use crate::common::watched_disk::watch_disk;
 
 const OK: &str = "ok";
-/// The state of an encrypted backup whose files are sound, if no key was given.
-const NOT_REPLAYED: &str = "checksums ok; not replayed, because it is encrypted and no --identity was given";
+/// The state of a backup whose files are sound, with `--checksums-only`.
+const NOT_REPLAYED: &str = "checksums ok; not replayed";
 /// How long a running backup may take between its snapshot and its manifest.
 const MANIFEST_FOLLOWS_WITHIN: Duration = Duration::from_secs(1);
 
@@ -32,7 +32,7 @@ const MANIFEST_FOLLOWS_WITHIN: Duration = Duration::from_secs(1);
     Each backup is checked against its checksums, and then restored in memory, which needs as much memory as a server. The \
     digests in the snapshot and in the log must match the result. The exit status is 1 if there is no backup, if one cannot be \
     read or restored, or if --max-age is exceeded. Gaps between backups are shown, but do not cause a failure.\n\n\
-    Without --identity, only the checksums of an encrypted backup are checked, and its state says so.\n\n\
+    An encrypted backup fails without its key, unless you pass --checksums-only.\n\n\
     Example:\n  \
     zkd backup verify /backups --max-age 1h")]
 pub(super) struct VerifyArgs {
@@ -45,6 +45,9 @@ pub(super) struct VerifyArgs {
     /// while zkd backup runs.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     max_age: Option<Duration>,
+    /// Check only the checksums. This needs no key and little memory, but does not prove that a restore works.
+    #[arg(long)]
+    checksums_only: bool,
     #[command(flatten)]
     identity: IdentityArgs,
 }
@@ -52,7 +55,6 @@ pub(super) struct VerifyArgs {
 pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let address = &args.list.location;
     let identities = args.identity.read()?;
-    let has_keys = !identities.is_empty();
     let location = Location::open(address)?.with_identities(identities);
     // Reading the backups can take long, and must not count as their age.
     let catalog = location.catalog()?;
@@ -68,7 +70,7 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let interrupt = Interrupt::listen()?;
     let mut verified = Vec::new();
     for backup in catalog.backups.iter().filter(is_chosen) {
-        let outcome = verify_backup(&location, backup, has_keys, &interrupt);
+        let outcome = verify_backup(&location, backup, args.checksums_only, &interrupt);
         interrupt.check()?;
         let state = match outcome {
             Ok(state) => state.to_owned(),
@@ -99,6 +101,11 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
             None => bail!("the backups in {address} were removed while they were read; run this command again"),
         }
     }
+    ensure!(
+        args.max_age.is_none() || !Clocks::default().is_in_future(latest.complete_until()),
+        "the age of the backups in {address} is unknown, because they claim to be complete until {}; check the clocks",
+        zoned_time(latest.complete_until().as_millisecond())
+    );
     let age = Duration::try_from(now.duration_since(latest.complete_until())).unwrap_or_default();
     ensure!(
         args.max_age.is_none_or(|max_age| age <= max_age),
@@ -110,19 +117,20 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     Ok(if all_are_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Checks the files of a backup, and replays it if it can be decrypted. Returns its state if it passes.
+/// Checks the files of a backup, and replays it. Returns its state if it passes.
 fn verify_backup(
     location: &Location,
     backup: &Backup,
-    has_keys: bool,
+    checksums_only: bool,
     interrupt: &Interrupt,
 ) -> anyhow::Result<&'static str> {
     check_files(location, backup, interrupt)?;
-    if let Err(why) = location.check_key(backup) {
-        if has_keys {
-            bail!("checksums ok; not replayed: {why}");
-        }
+    ensure!(!backup.manifest().is_suspect, "suspect: its server's tree had failed its digest check");
+    if checksums_only {
         return Ok(NOT_REPLAYED);
+    }
+    if let Err(why) = location.check_key(backup) {
+        bail!("checksums ok; not replayed: {why}; or pass --checksums-only");
     }
     replay(location, backup, interrupt)?;
     Ok(OK)

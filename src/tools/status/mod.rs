@@ -43,7 +43,7 @@ pub struct StatusArgs {
     /// Wait up to DURATION, such as 60s, for the ensemble to become healthy.
     #[arg(long, value_name = "DURATION", value_parser = values::seconds_or_duration)]
     wait: Option<Duration>,
-    /// Do not wait or fail because of a full quota, or data, watches or sequence numbers near their limits. Use it in rolling restarts.
+    /// Do not wait or fail because of an overdue backup, a full quota, or data, watches or sequence numbers near their limits. Use it in rolling restarts.
     #[arg(long, requires = "wait")]
     only_members: bool,
     /// Override a setting in the configuration file, as for the server; may be repeated.

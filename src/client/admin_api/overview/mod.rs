@@ -116,11 +116,12 @@ impl Overview {
         self.verdict = verdict::judge_named(&self.members, &self.known);
     }
 
-    /// The verdict's level without the warnings about what clients store or watch, such as a full quota.
+    /// The verdict's level without the warnings about backups, and about what clients store or watch, such as a full quota.
     #[must_use]
     pub fn level_of_members(&self) -> Level {
         let mut members = self.members.clone();
         for info in members.iter_mut().filter_map(|member| member.info.as_mut()) {
+            info.backup = None;
             let warnings = std::mem::take(&mut info.warnings).into_iter();
             info.warnings = warnings.filter(|text| !info.kind_of(text).is_about_clients()).collect();
         }
@@ -319,6 +320,10 @@ pub struct MemberInfo {
     /// The last backup that was reported to it. Apache's servers and older releases know of none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<LastBackup>,
+    /// What `zkd backup` has to know of it. Only its own response has that, from 0.7.0 on.
+    #[serde(skip_serializing)]
+    #[cfg_attr(feature = "typescript", ts(skip))]
+    pub backup_source: Option<BackupSource>,
     /// Its own ports. Apache's servers and older releases do not report them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ports: Option<MemberPorts>,
@@ -375,6 +380,20 @@ pub struct LastBackup {
     /// Whether it is a continuous backup that should have reported again by now.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_overdue: bool,
+}
+
+/// A server as the source of backups.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupSource {
+    /// The name of its host, and its admin port.
+    pub host: String,
+    /// Tells its data directory from a copy of it.
+    pub directory: Option<String>,
+    /// The locations that have had its backups, as `backup_completed` has named them.
+    pub locations: Vec<String>,
+    /// Whether its tree differs from a digest, or from the trees of the others.
+    pub is_tree_suspect: bool,
 }
 
 /// What one member knows of another.

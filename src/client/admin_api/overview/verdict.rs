@@ -94,6 +94,11 @@ fn assess(members: &[Member], is_complete: bool) -> Assessment {
     let mut problems: Vec<_> =
         members.iter().flat_map(|member| problems(member, leader)).chain(silent_gaps(members)).collect();
     problems.extend(session_gaps(members));
+    if last_backup(members).is_some_and(|backup| backup.is_overdue) {
+        let text = "The continuous backup is overdue: check that `zkd backup` is running, and read its log. If it was stopped \
+                    on purpose, run it once without --continuous.";
+        problems.push(Finding::of_ensemble(Subject::Backup, Severity::Warning, text.to_owned()));
+    }
     // A server without a quorum is reported as that.
     for member in members.iter().filter(|member| member.is_foreign && member.serves()) {
         let text = "was not reached: a server of another ensemble answers at its address";
@@ -217,10 +222,6 @@ fn notices(members: &[Member]) -> Vec<Finding> {
     }
     for sentence in differing_settings(members).into_iter().chain(unchecked_trust(members)) {
         notices.push(Finding::of_ensemble(Subject::Other, Severity::Notice, sentence));
-    }
-    if last_backup(members).is_some_and(|backup| backup.is_overdue) {
-        let text = "The continuous backup is overdue: check that `zkd backup` is running, and read its log.";
-        notices.push(Finding::of_ensemble(Subject::Backup, Severity::Notice, text.to_owned()));
     }
     notices
 }
@@ -673,7 +674,7 @@ mod tests {
         let backup = |age_seconds, is_overdue| Some(LastBackup { age_seconds, is_overdue, ..LastBackup::default() });
         members[0].info.as_mut().unwrap().backup = backup(600, true);
         let Verdict { level, text } = judge_named(&members, &[]);
-        assert_eq!((level, text.contains("backup is overdue")), (Level::Healthy, true), "{text}");
+        assert_eq!((level, text.contains("backup is overdue")), (Level::Degraded, true), "{text}");
         members[1].info.as_mut().unwrap().backup = backup(5, false);
         assert_eq!(judge_named(&members, &[]).text, "Healthy: all members are up.");
     }

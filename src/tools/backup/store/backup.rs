@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use zkd_core::wire::ids::Zxid;
 
+use super::clock::ClockStep;
 use super::manifest::{BackupPart, Manifest};
 
 /// A finished backup: a snapshot and the log after it.
@@ -13,7 +14,7 @@ pub struct Backup {
 }
 
 impl Backup {
-    pub(super) const fn new(folder: String, manifest: Manifest) -> Self {
+    pub(crate) const fn new(folder: String, manifest: Manifest) -> Self {
         Self { folder, manifest }
     }
 
@@ -57,7 +58,24 @@ impl Backup {
     /// The time up to which the backup has every txn. An idle ensemble has no txns, so this can be after the last one.
     #[must_use]
     pub fn complete_until(&self) -> Timestamp {
-        self.manifest.complete_until.unwrap_or(Timestamp::MIN).max(self.last_time()).max(self.first_time())
+        let of_txns = match self.manifest.clock_steps.last() {
+            // The time of the last txn had not come yet when it was copied.
+            Some(step) if step.after == self.manifest.log_end() => step.to,
+            Some(_) => self.last_time(),
+            None => self.last_time().max(self.first_time()),
+        };
+        self.manifest.complete_until.unwrap_or(Timestamp::MIN).max(of_txns)
+    }
+
+    /// A step back of the servers' clock that has made this time occur twice.
+    pub(super) fn clock_step_at(&self, time_ms: i64) -> Option<ClockStep> {
+        // Before format 3, only the ends of the files show steps.
+        let between_files = self.manifest.log().windows(2).map(|pair| ClockStep {
+            after: pair[0].last_zxid,
+            from: pair[0].time,
+            to: pair[1].time,
+        });
+        self.manifest.clock_steps.iter().copied().chain(between_files).find(|step| step.contains(time_ms))
     }
 
     /// The ID of its ensemble.

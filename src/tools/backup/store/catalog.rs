@@ -19,6 +19,9 @@ use super::objects::is_bucket;
 use super::removal::REMOVAL_MARKER;
 use super::timeline::Timeline;
 
+/// Begins the name of an empty file in a backup that follows one with a higher zxid. The name of that one comes after it.
+pub(super) const FOLLOWS_PREFIX: &str = "follows-";
+
 /// The content of a location at one time.
 #[derive(Debug)]
 pub struct Catalog {
@@ -39,6 +42,8 @@ pub struct UnreadableFolder {
     fault: ManifestFault,
     /// The names of its snapshots and logs. `None` if it cannot be listed.
     files: Option<Vec<String>>,
+    /// The backup that it is known to follow, although its zxid is lower.
+    follows: Option<String>,
 }
 
 /// Why a folder has no usable manifest.
@@ -64,7 +69,7 @@ impl Location {
                 Err(fault) => catalog.add_faulty(folder, fault)?,
             }
         }
-        catalog.backups.sort_by(|a, b| (b.manifest().created, b.name()).cmp(&(a.manifest().created, a.name())));
+        catalog.backups.sort_by(|a, b| (b.manifest().order(), b.name()).cmp(&(a.manifest().order(), a.name())));
         Ok(catalog)
     }
 
@@ -101,6 +106,7 @@ impl Catalog {
             self.half_removed.push(name);
             return Ok(());
         }
+        let follows = files.iter().flatten().find_map(|name| name.strip_prefix(FOLLOWS_PREFIX)).map(str::to_owned);
         if let Some(files) = &mut files {
             files.retain(|name| name.starts_with("snapshot.") || name.starts_with("log."));
         }
@@ -109,7 +115,7 @@ impl Catalog {
             return Ok(());
         }
         let address = location.address_of(&name);
-        self.unreadable.push(UnreadableFolder { name, address, fault, files });
+        self.unreadable.push(UnreadableFolder { name, address, fault, files, follows });
         Ok(())
     }
 
@@ -163,17 +169,26 @@ impl UnreadableFolder {
         self.files.as_ref().map(|files| files.iter().any(|name| name.ends_with(AGE_SUFFIX)))
     }
 
-    /// Whether its name comes after that of a backup. Its times are in the manifest, so only the name can tell.
+    /// Whether it began after a backup. Its order is in the manifest, so only names can tell.
     pub(super) fn begins_after(&self, backup: &Backup) -> bool {
-        FolderName::parse(&self.name) > FolderName::parse(backup.name())
+        self.is_known_to_follow(backup) || FolderName::parse(&self.name) > FolderName::parse(backup.name())
+    }
+
+    fn is_known_to_follow(&self, backup: &Backup) -> bool {
+        self.follows.as_deref() == Some(backup.name())
+    }
+
+    /// Whether it has only a snapshot, as after a run that was killed before its manifest.
+    pub(super) fn looks_interrupted(&self) -> bool {
+        let lacks_log = self.files.as_ref().is_some_and(|files| !files.iter().any(|name| name.starts_with("log.")));
+        self.lacks_manifest() && lacks_log
     }
 
     /// Whether it may have txns after the end of a backup.
     pub(super) fn may_go_beyond(&self, backup: &Backup) -> bool {
-        let lacks_log = self.files.as_ref().is_some_and(|files| !files.iter().any(|name| name.starts_with("log.")));
-        // A run that was killed before its manifest has copied the old backup's log up to its snapshot.
-        let is_covered = self.lacks_manifest() && lacks_log && self.zxid() <= backup.last_zxid();
-        self.begins_after(backup) && !is_covered
+        // An interrupted run has copied the old backup's log up to its snapshot.
+        let is_covered = self.looks_interrupted() && self.zxid() <= backup.last_zxid();
+        self.is_known_to_follow(backup) || (self.begins_after(backup) && !is_covered)
     }
 }
 

@@ -111,6 +111,42 @@ impl Catalog {
 
     /// The backups whose txns are needed, the newest first. The last one has the snapshot.
     fn backups_for(&self, point: &PointInTime) -> Result<Vec<Backup>, BackupError> {
+        if let PointInTime::Time(time_ms) = point {
+            self.refuse_repeated_time(*time_ms)?;
+        }
+        let chosen = self.covering(point)?;
+        // Whoever names the folder of a single backup has chosen it.
+        match chosen.last() {
+            Some(backup) if backup.manifest().is_suspect && self.location.only.is_none() => {
+                let sound = self.backups.iter().find(|backup| !backup.manifest().is_suspect);
+                let address = |backup: &Backup| self.location.address_of(backup.name());
+                Err(BackupError::Suspect { suspect: address(backup), sound: sound.map(address) })
+            }
+            _ => Ok(chosen),
+        }
+    }
+
+    /// Fails if the servers' clock has shown this time twice. The two points can be in different backups.
+    fn refuse_repeated_time(&self, time_ms: i64) -> Result<(), BackupError> {
+        let timeline = Timeline(&self.backups);
+        let found = self.backups.iter().find_map(|backup| Some((backup, backup.clock_step_at(time_ms)?)));
+        let Some((backup, step)) = found else { return Ok(()) };
+        let mut near = timeline.at_time(time_ms);
+        near.push(backup);
+        near.extend(timeline.previous(backup));
+        let is_near = |other: &&Backup| other.ensemble() == backup.ensemble() && near.contains(other);
+        let near: Vec<_> = self.backups.iter().filter(is_near).cloned().collect();
+        let disk = BackupDisk::new(&self.location.objects, &near);
+        if let Err(both_zxids @ PointInTimeError::ClockWentBack { .. }) =
+            find_position(&disk, &PointInTime::Time(time_ms))
+        {
+            return Err(both_zxids.into());
+        }
+        let [from, to] = [step.from, step.to].map(|time| zoned_time(time.as_millisecond()));
+        Err(BackupError::RepeatedTime { after: step.after, from, to })
+    }
+
+    fn covering(&self, point: &PointInTime) -> Result<Vec<Backup>, BackupError> {
         let all = &self.backups;
         let timeline = Timeline(all);
         let latest = timeline.latest().ok_or_else(|| self.no_backup())?;

@@ -1,10 +1,10 @@
 //! Decides whether a new snapshot belongs into a location, and to which of its ensembles.
 //!
-//! 1. A server whose log has the location's last txn is the same ensemble. The copier checks that.
-//! 2. Otherwise it must have the ID of the newest backup's ensemble, or a [`Witness`] of it. It then descends from that ensemble.
-//! 3. A descendant is the same ensemble only if it has one of its addresses. At other addresses it may be a copy, such as a test
-//!    system that was restored from these backups, so it gets an ID of its own. If it has changes from a time for which the
-//!    backups are complete without them, it is known to be a copy.
+//! 1. A server descends from an ensemble if its log has the last txn of the newest backup. The copier checks that. Otherwise it must
+//!    have the ID of that ensemble, or a [`Witness`] of it.
+//! 2. A descendant is the same ensemble only if it has [its members](BackupOrigin::has_members_of).
+//! 3. With other members, it may be a test system. If it was restored, it gets an ID of its own, unless it has changes from a time
+//!    for which the backups are complete without them. An Apache server does not show a restore, and is treated in the same way.
 //! 4. Copies and strangers are refused, unless the operator accepts them.
 
 use std::ops::ControlFlow;
@@ -14,12 +14,13 @@ use zkd_core::config::Compression;
 use zkd_core::database::storage::read_until::each_txn;
 use zkd_core::database::storage::snapshot::read_snapshot;
 use zkd_core::database::storage::{Dir, Disk};
-use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::ids::{RESTORE_EPOCH_STEP, Zxid};
 use zkd_io::terminal::safe_text::Safe;
 
 use super::backup::Backup;
 use super::evidence::{SnapshotSurvey, WITNESSES_MAX, Witness};
 use super::location::Location;
+use super::source::BackupOrigin;
 use crate::common::offline::zoned_time;
 
 /// What the log of a server shows about the newest backup.
@@ -42,10 +43,8 @@ pub struct SnapshotOrigin {
     pub zxid: Zxid,
     /// The address of the server.
     pub server: String,
-    /// The addresses of all members of its ensemble, and of those that this process has seen leave.
-    pub members: Vec<String>,
-    /// The identity that the server reports.
-    pub ensemble_id: Option<String>,
+    /// Whether it is a zkd server.
+    pub has_log: bool,
     /// When the server had the snapshot ready.
     pub taken: Timestamp,
     /// The time and the fingerprint of the txn `zxid`, if the server has it in its log.
@@ -98,10 +97,12 @@ impl Lineage {
         &self,
         location: &Location,
         origin: &SnapshotOrigin,
+        servers: &BackupOrigin,
         survey: &SnapshotSurvey,
     ) -> Result<String, OtherEnsemble> {
         // A copy of the data directories reports the identity of the original, so a new ensemble gets only one that is unused.
-        let unused = origin.ensemble_id.as_ref().filter(|id| self.0.iter().all(|(backup, _)| backup.ensemble() != *id));
+        let unused =
+            servers.ensemble_id.as_ref().filter(|id| self.0.iter().all(|(backup, _)| backup.ensemble() != *id));
         let new_id = || unused.cloned().unwrap_or_else(|| format!("{:08x}", fastrand::u32(..)));
         let Some((newest, newest_witnesses)) = self.0.first() else { return Ok(new_id()) };
         let current = newest.ensemble();
@@ -110,16 +111,22 @@ impl Lineage {
         }
         let backups_of = |id: &str| self.0.iter().filter(|(backup, _)| backup.ensemble() == id).collect::<Vec<_>>();
         let witnesses = |id: &str| backups_of(id).into_iter().flat_map(|(_, witnesses)| witnesses.iter().flatten());
-        let has_address =
-            |id: &str| backups_of(id).iter().any(|(backup, _)| origin.members.contains(&backup.manifest().server));
+        let has_address = |id: &str| {
+            // An earlier backup names hosts that may have been replaced, and serve as a test system now.
+            let backups = backups_of(id);
+            let with_members = backups.iter().position(|(backup, _)| !backup.manifest().members.is_empty());
+            let last = with_members.unwrap_or(backups.len());
+            backups.iter().take(last + 1).any(|(backup, _)| servers.has_members_of(backup.manifest()))
+        };
         let has_witness =
-            |id: &str| origin.ensemble_id.as_deref() == Some(id) || witnesses(id).any(|witness| survey.has(witness));
+            |id: &str| servers.ensemble_id.as_deref() == Some(id) || witnesses(id).any(|witness| survey.has(witness));
         // An ensemble that never had a persistent znode has nothing but its address.
         if newest_witnesses.is_some() && witnesses(current).next().is_none() && has_address(current) {
             return Ok(current.to_owned());
         }
         let own = self.0.iter().map(|(backup, _)| backup.ensemble()).find(|id| has_address(id) && has_witness(id));
         let complete_ms = newest.complete_until().as_millisecond();
+        let was_restored = origin.zxid.epoch() / RESTORE_EPOCH_STEP > newest.last_zxid().epoch() / RESTORE_EPOCH_STEP;
         let why = if !has_witness(current) {
             Some(
                 "has neither their last transaction nor any of their oldest znodes, so it may be another ensemble, or have \
@@ -136,6 +143,11 @@ impl Lineage {
                 zoned_time(news_ms),
                 zoned_time(complete_ms)
             ))
+        } else if own.is_none() && origin.has_log && !was_restored {
+            Some(
+                "has their data, but none of that ensemble's members, so it may be a copy such as a test system"
+                    .to_owned(),
+            )
         } else {
             None
         };

@@ -3,6 +3,8 @@
 use std::io;
 use std::path::Path;
 
+use zkd_core::wire::ids::Zxid;
+
 use super::backup::Backup;
 use super::backup_disk::BackupDisk;
 use super::encryption::MissingKey;
@@ -64,6 +66,31 @@ pub enum BackupError {
         what: String,
         /// Two of the backups.
         folders: [String; 2],
+    },
+    /// The servers' clock has shown the time twice.
+    #[error(
+        "that time matches two points, because the servers' clock went back from {from} to {to} after transaction {after}. Use \
+         --before {after} for the first point, or --zxid {after} or a later one for the second. `zkd log` shows the transactions"
+    )]
+    RepeatedTime {
+        /// The txn before the step.
+        after: Zxid,
+        /// The time before the step.
+        from: String,
+        /// The time after it.
+        to: String,
+    },
+    /// The server doubted the tree in that backup.
+    #[error(
+        "the backup {suspect} is of a tree that had failed its digest check, so it can be wrong. To use it all the same, give it \
+         as the source{}",
+        .sound.as_ref().map(|sound| format!("; the newest backup without that doubt is {sound}")).unwrap_or_default()
+    )]
+    Suspect {
+        /// Its address.
+        suspect: String,
+        /// The address of the newest other kind of backup.
+        sound: Option<String>,
     },
     /// The point in time cannot be found in the log.
     #[error(transparent)]

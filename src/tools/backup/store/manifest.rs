@@ -11,6 +11,7 @@ use zkd_core::database::storage::log_files::LogFile;
 use zkd_core::database::storage::snapshot_files::SnapshotFile;
 use zkd_core::wire::ids::Zxid;
 
+use super::clock::ClockStep;
 use super::encryption::{AGE_SUFFIX, RECIPIENTS_MAX};
 use super::evidence::{SnapshotSource, Witness};
 
@@ -19,7 +20,7 @@ pub(crate) const MANIFEST: &str = "manifest.json";
 /// A longer manifest is refused, in bytes. It is enough for 100,000 files.
 pub(super) const MANIFEST_BYTES_MAX: u64 = 32 << 20;
 /// The newest format that this version reads, and the one that it writes.
-const FORMAT: u64 = 2;
+const FORMAT: u64 = 3;
 
 /// What belongs to a backup: a snapshot, and the parts of the log after it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -28,9 +29,24 @@ pub struct Manifest {
     format: u64,
     /// The address of the server that was asked.
     pub server: String,
-    /// When the backup was begun.
+    /// The names of the members when it was last written. Before format 3, only `server` is known.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) members: Vec<String>,
+    /// The identity that those members have reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) ensemble_id: Option<String>,
+    /// When the backup was begun, by the clock of the host that backs up.
     #[serde(with = "as_text")]
     pub created: Timestamp,
+    /// Takes the place of `created` in the [order](Self::order), if an earlier backup has a later time.
+    #[serde(with = "as_optional_text", default, skip_serializing_if = "Option::is_none")]
+    pub(super) sorts_at: Option<Timestamp>,
+    /// Whether the server doubted the tree in the snapshot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_suspect: bool,
+    /// Where the times of the txns go back.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) clock_steps: Vec<ClockStep>,
     /// The ID that all backups of one ensemble share. It is empty in a location that began with format 1.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) ensemble: String,
@@ -103,7 +119,12 @@ impl Manifest {
         Self {
             format: FORMAT,
             server: server.to_owned(),
+            members: Vec::new(),
+            ensemble_id: None,
             created,
+            sorts_at: None,
+            is_suspect: false,
+            clock_steps: Vec::new(),
             ensemble: String::new(),
             continues: None,
             complete_until: None,
@@ -113,6 +134,11 @@ impl Manifest {
             recipients: Vec::new(),
             files: vec![snapshot],
         }
+    }
+
+    /// Grows from each backup of a location to the next, whatever the clock does. It is no time at which anything has happened.
+    pub(super) fn order(&self) -> Timestamp {
+        self.sorts_at.unwrap_or(self.created)
     }
 
     /// A copy to make changes in, which has the current format.
@@ -335,11 +361,11 @@ mod tests {
 
     #[test]
     fn another_format_or_unknown_fields_are_refused() {
-        let error = Manifest::parse(br#"{"format": 3, "layers": []}"#).expect_err("too new");
-        assert!(matches!(error, ManifestError::Newer(3)));
+        let error = Manifest::parse(br#"{"format": 4, "layers": []}"#).expect_err("too new");
+        assert!(matches!(error, ManifestError::Newer(4)));
         let text = String::from_utf8(manifest(Vec::new()).to_text()).expect("text");
         for (old, new) in [
-            ("\"format\": 2", "\"format\": 0"),
+            ("\"format\": 3", "\"format\": 0"),
             ("\"server\"", "\"servers\""),
             ("\"0x5\"", "\"5\""),
             ("\"0x5\"", "\"0x-5\""),

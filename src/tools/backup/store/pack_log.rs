@@ -10,6 +10,7 @@ use zkd_core::wire::ids::Zxid;
 use zkd_core::wire::jute::RECORD_BYTES_MAX;
 use zkd_core::wire::txn::{LogEntry, TxnHeader};
 
+use super::clock::ClockStep;
 use super::encryption::AgeRecipients;
 use super::evidence::{Witness, txn_fingerprint};
 use super::manifest::{BackupPart, Manifest};
@@ -39,7 +40,14 @@ pub(super) fn pack_log(
     let mut reader = LogReader::open(source, "the log that the server sent", RECORD_BYTES_MAX)?;
     let after = manifest.log_end();
     let mut last_noted = None;
+    // The time of a snapshot is not always that of a txn.
+    let has_txn = manifest.last_txn.is_some() || !manifest.log().is_empty();
+    let mut previous = if has_txn { manifest.files().last().map(|part| (after, part.time)) } else { None };
     let mut note = |entry: &LogEntry<'_>| {
+        let to = Timestamp::from_millisecond(entry.header.time_ms).unwrap_or_default();
+        if let Some((after, from)) = previous.replace((entry.header.zxid, to)) {
+            ClockStep { after, from, to }.add_to(&mut manifest.clock_steps);
+        }
         last_noted = Some((entry.header, entry.digest));
         if let Some(witnesses) = &mut manifest.witnesses {
             Witness::collect(entry, witnesses);

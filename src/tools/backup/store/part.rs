@@ -74,6 +74,11 @@ impl Damage {
         Self(format!("{name} is damaged: {why}"))
     }
 
+    /// The backup in this folder may be sound, but no restore could read it now.
+    pub(super) fn archived(folder: &str) -> Self {
+        Self(format!("the backup {folder} is in an archive class, so its checksums cannot be verified"))
+    }
+
     /// The damage that an error of reading a part reports, if any.
     pub(super) fn reported_by(error: &io::Error) -> Option<Self> {
         let is_of_part = error.get_ref().is_some_and(|inner| inner.is::<PartError>());

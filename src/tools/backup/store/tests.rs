@@ -190,10 +190,9 @@ fn files(location: &Location) -> Vec<String> {
 
 fn origin(zxid: i64) -> SnapshotOrigin {
     SnapshotOrigin {
-        ensemble_id: None,
         zxid: Zxid(zxid),
         server: "zk1:8080".to_owned(),
-        members: vec!["zk1:8080".to_owned()],
+        has_log: true,
         taken: time(zxid),
         last_txn: None,
         relation: Relation::Unknown,
@@ -250,6 +249,7 @@ fn damaged_snapshots_and_logs_are_not_stored() {
     assert!(catalog(writer.location()).backups.is_empty());
 
     // Servers may send compressed files.
+    writer.origin.known_as = vec!["zk1:8080".to_owned()];
     for compression in [Compression::Gz, Compression::Snappy] {
         let mut packed = compression.writer(Vec::new()).expect("memory");
         packed.write_all(&snapshot()).expect("memory");

@@ -36,9 +36,8 @@ impl<'a> Timeline<'a> {
     #[must_use]
     pub fn latest(self) -> Option<&'a Backup> {
         self.0.iter().reduce(|latest, older| {
-            let goes_further =
-                older.last_zxid() > latest.last_zxid() && older.complete_until() > latest.complete_until();
-            if goes_further && older.ensemble() == latest.ensemble() { older } else { latest }
+            let is_continued = || self.chain(latest).any(|backup| backup.name() == older.name());
+            if older.last_zxid() > latest.last_zxid() && is_continued() { older } else { latest }
         })
     }
 
@@ -50,7 +49,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// The backup that leads up to this one without a gap.
-    fn previous(self, backup: &Backup) -> Option<&'a Backup> {
+    pub(super) fn previous(self, backup: &Backup) -> Option<&'a Backup> {
         let older = self.older_than(backup);
         if let Some(name) = &backup.manifest().continues {
             return older.iter().find(|older| older.name() == name);
@@ -89,7 +88,18 @@ impl<'a> Timeline<'a> {
             backup.complete_until().as_millisecond() >= time_ms
                 || continued.iter().any(|other| other.name() == backup.name())
         };
-        self.0.iter().filter(|backup| !begins_later(backup) && reaches(backup)).collect()
+        let begun: Vec<_> = self.0.iter().filter(|backup| !begins_later(backup)).collect();
+        // A wrong clock may have recorded that a backup is complete until long after the next one has taken over.
+        let is_overtaken = |index: usize, backup: &Backup| {
+            let takes_over = |newer: &&Backup| {
+                newer.ensemble() == backup.ensemble()
+                    && newer.first_zxid() > backup.first_zxid()
+                    && newer.last_zxid() >= backup.last_zxid()
+            };
+            begun[..index].iter().any(takes_over)
+        };
+        let found = begun.iter().enumerate().filter(|(index, backup)| reaches(backup) && !is_overtaken(*index, backup));
+        found.map(|(_, backup)| *backup).collect()
     }
 
     /// The backups that have the state after a txn, the newest first.

@@ -4,17 +4,20 @@
 //! any time, the location has the backup as the last manifest describes it.
 
 use std::io::{self, Read, Write};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use zkd_core::config::Compression;
+use zkd_core::database::storage::last_backup::BackupPlace;
 use zkd_core::database::storage::snapshot::{SnapshotError, read_snapshot};
 use zkd_core::database::storage::snapshot_files::SnapshotFile;
 use zkd_core::database::storage::txn_log::LogError;
 use zkd_core::wire::ids::Zxid;
 
 use super::backup::Backup;
-use super::catalog::{Catalog, UnreadableFolder};
+use super::catalog::{Catalog, FOLLOWS_PREFIX, UnreadableFolder};
+use super::clock::{ClockStep, Clocks};
 use super::commit::{CommitError, Committer, ManifestVersion};
 use super::encryption::AgeRecipients;
 use super::evidence::TailReader;
@@ -28,6 +31,8 @@ use super::objects::is_bucket;
 use super::pack::Packer;
 use super::pack_log::{PackedLog, pack_log};
 use super::part::Damage;
+use super::place::Place;
+use super::source::BackupOrigin;
 
 /// A backup with this many files is not continued: its manifest is rewritten with each one. A day of `--continuous` has fewer.
 const FILES_MAX: usize = 30_000;
@@ -40,7 +45,12 @@ const BUCKET_CHECKED_EVERY: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub struct BackupWriter {
     location: Location,
-    /// The newest backup. Its log is continued, unless it is damaged or has other recipients.
+    place: Place,
+    /// The servers that are copied.
+    pub origin: BackupOrigin,
+    /// How their clock differs from this host's.
+    pub clocks: Clocks,
+    /// The newest backup. Its log is continued, unless it is damaged or [of another kind](Self::why_kind_differs).
     current: Option<Backup>,
     /// What is wrong with the files of `current`. Its manifest still identifies the ensemble and the recipients.
     damage: Option<Damage>,
@@ -87,6 +97,9 @@ pub enum WriteError {
     /// The snapshot is not known to be from the location's ensemble.
     #[error(transparent)]
     OtherEnsemble(#[from] OtherEnsemble),
+    /// The location has no backup that can be read, and it may be wrong to begin one there.
+    #[error("nothing was changed: {0}")]
+    InDoubt(String),
     /// What is there cannot be read.
     #[error(transparent)]
     Location(#[from] BackupError),
@@ -115,6 +128,7 @@ impl BackupWriter {
     /// # Errors
     /// As [`open`](Self::open).
     pub fn open_for(address: &str, recipients: Option<&AgeRecipients>) -> Result<Self, WriteError> {
+        let is_new = !address.contains("://") && !Path::new(address).exists();
         // `Location::open` refuses an address that has a scheme and is no bucket.
         let directory = if address.contains("://") { None } else { Some(LockedDirectory::open(address)?) };
         let location = Location::open(address)?;
@@ -124,6 +138,9 @@ impl BackupWriter {
         let catalog = location.catalog()?;
         let mut writer = Self {
             location,
+            place: Place::of(address, is_new),
+            origin: BackupOrigin::default(),
+            clocks: Clocks::default(),
             current: None,
             damage: None,
             unreadable: Vec::new(),
@@ -178,10 +195,64 @@ impl BackupWriter {
         Ok(())
     }
 
-    /// Whether the current backup has other recipients than this writer, so that no txn may be added to it.
+    /// Why no txn may be added to the current backup, although it is not damaged.
     #[must_use]
-    pub fn has_other_recipients(&self) -> bool {
-        self.current.as_ref().is_some_and(|backup| backup.manifest().recipients != self.recipients.names())
+    pub fn why_kind_differs(&self) -> Option<&'static str> {
+        let manifest = self.current.as_ref()?.manifest();
+        if manifest.recipients != self.recipients.names() {
+            Some("the encryption keys have changed")
+        } else if manifest.is_suspect == self.origin.is_suspect {
+            None
+        } else if self.origin.is_suspect {
+            Some("the servers doubt their tree")
+        } else {
+            Some("the servers no longer doubt their tree")
+        }
+    }
+
+    /// Whether the servers are not those of the current backup, even if they have its history.
+    #[must_use]
+    pub fn has_other_members(&self) -> bool {
+        let Some(manifest) = self.current.as_ref().map(Backup::manifest) else { return false };
+        // Before format 3, a manifest names only one member, which may be gone. The next write adds the others.
+        !manifest.members.is_empty() && !self.origin.has_members_of(manifest)
+    }
+
+    /// What the servers are told about this location.
+    #[must_use]
+    pub fn place(&self) -> BackupPlace {
+        self.place.to_report(!self.recipients.names().is_empty())
+    }
+
+    /// Fails if no backup can be read here, unless the servers show that one may begin. `is_accepted`: the operator has said so.
+    ///
+    /// # Errors
+    /// [`WriteError::InDoubt`].
+    pub fn check_beginning(&self, is_accepted: bool) -> Result<(), WriteError> {
+        if self.current.is_some() {
+            return Ok(());
+        }
+        let address = self.location.address();
+        let remembered = self.place.find_in(&self.origin.places);
+        let has_backups = !self.unreadable.iter().all(UnreadableFolder::looks_interrupted);
+        let why = match remembered {
+            None if has_backups && !is_accepted => format!(
+                "no manifest in {address} can be read, so it is unknown whose backups are there. To back up these servers there all \
+                 the same, run once with --new-ensemble"
+            ),
+            Some(place) if self.unreadable.is_empty() && !is_accepted && !self.place.was_deleted(place) => format!(
+                "the servers were backed up to {address} before, but it is empty now. If its volume is not mounted, mount it. To \
+                 begin anew there, run once with --new-ensemble"
+            ),
+            Some(place) if place.is_encrypted && self.inherits_recipients && self.recipients.names().is_empty() => {
+                format!(
+                    "the last backup in {address} was encrypted, and is gone. Pass --recipient or --recipients-file, or --no-encryption \
+                 to write unencrypted backups"
+                )
+            }
+            _ => return Ok(()),
+        };
+        Err(WriteError::InDoubt(why))
     }
 
     /// Whether the current backup is known to be damaged, so that no txn may be added to it.
@@ -194,7 +265,7 @@ impl BackupWriter {
     #[must_use]
     pub fn needs_new_backup(&self) -> bool {
         let is_full = self.current().is_some_and(|backup| backup.manifest().files().len() >= FILES_MAX);
-        self.has_other_recipients() || self.is_damaged() || self.is_overtaken() || is_full
+        self.why_kind_differs().is_some() || self.is_damaged() || self.is_overtaken() || is_full
     }
 
     /// Whether an unreadable backup has taken over from the current one. Until a newer one begins, a restore is refused.
@@ -272,7 +343,8 @@ impl BackupWriter {
         Ok(())
     }
 
-    fn note_damage(&mut self, damage: Damage) -> WriteError {
+    /// The current backup has this damage, so a new one has to begin.
+    pub fn note_damage(&mut self, damage: Damage) -> WriteError {
         self.damage = Some(damage.clone());
         self.is_in_doubt = true;
         damage.into()
@@ -321,10 +393,7 @@ impl BackupWriter {
         }
         self.inherit_recipients(&catalog)?;
         let backups = catalog.backups;
-        // Backups are ordered by this time, so it must not go back with the clock.
-        let after_newest =
-            backups.first().and_then(|newest| newest.manifest().created.checked_add(Duration::from_nanos(1)).ok());
-        let created = Timestamp::now().max(after_newest.unwrap_or_default());
+        let newest = backups.first().cloned();
         let lineage = Lineage::new(&self.location, backups, origin);
         let name = SnapshotFile::new(origin.zxid, Compression::Gz).name + self.recipients.suffix();
         let mut packer = Packer::new(self.location.objects.upload(&folder, &name)?, &self.recipients)?;
@@ -333,7 +402,7 @@ impl BackupWriter {
         let copied = CopyingReader { source: Compression::detect(&mut source)?, copy: &mut packer };
         let trailer = read_snapshot(copied, Compression::Plain, &format!("snapshot.{:x}", origin.zxid.0), &mut survey)?;
         let source = source.finish()?;
-        let ensemble = lineage.ensemble_of(&self.location, origin, &survey)?;
+        let ensemble = lineage.ensemble_of(&self.location, origin, &self.origin, &survey)?;
         let (upload, packed) = packer.finish()?;
         let name = upload.finish()?;
         let last_zxid = origin.zxid.max(trailer.end_zxid().unwrap_or_default());
@@ -345,9 +414,11 @@ impl BackupWriter {
         });
         let last_txn_time = origin.last_txn.as_ref().map(|(time, _)| *time);
         let time = if let Some(previous) = continued {
-            // Without a txn of its own, the snapshot has the database with which the previous backup ends.
-            let time = last_txn_time.unwrap_or_else(|| previous.last_time());
-            time.max(previous.first_time())
+            // Without a new txn, the snapshot has the database with which the previous backup ends.
+            match last_txn_time {
+                Some(time) if origin.zxid != previous.manifest().log_end() => time,
+                _ => previous.last_time(),
+            }
         } else if let Some(previous) = previous
             && (previous.ensemble() != ensemble || previous.last_zxid() >= origin.zxid)
         {
@@ -357,18 +428,47 @@ impl BackupWriter {
             last_txn_time.unwrap_or(origin.taken)
         };
         let snapshot = packed.into_part(name, None, origin.zxid..=last_zxid, time);
-        let mut manifest = Manifest::new(&origin.server, created, snapshot);
+        let mut manifest = Manifest::new(&origin.server, Timestamp::now(), snapshot);
+        if let Some(newest) = &newest {
+            self.place_after(newest, &folder, &mut manifest)?;
+        }
+        manifest.is_suspect = self.origin.is_suspect;
         manifest.continues = continued.map(|previous| previous.name().to_owned());
         manifest.ensemble = ensemble;
         manifest.last_txn = origin.last_txn.as_ref().map(|(_, fingerprint)| fingerprint.clone());
         manifest.snapshot_source = Some(source);
         manifest.witnesses = Some(survey.witnesses());
         manifest.recipients = self.recipients.names().to_vec();
+        self.complete(&mut manifest);
         self.unfinished = Some(Backup::new(folder.clone(), manifest.clone()));
         self.store(folder, &ManifestVersion::NONE, manifest)?;
         self.unfinished = None;
         self.damage = None;
         Ok(survey.znodes)
+    }
+
+    /// Makes sure that a new backup is taken for newer than `newest`, even if its time or its zxid is lower.
+    fn place_after(&self, newest: &Backup, folder: &str, manifest: &mut Manifest) -> io::Result<()> {
+        let before = newest.manifest().order();
+        if manifest.created <= before {
+            manifest.sorts_at = before.checked_add(Duration::from_nanos(1)).ok();
+        }
+        // This outlasts the loss of the manifest.
+        if FolderName::parse(folder) < FolderName::parse(newest.name()) {
+            self.location.objects.upload_small(folder, &format!("{FOLLOWS_PREFIX}{}", newest.name()))?.finish()?;
+        }
+        Ok(())
+    }
+
+    /// Adds what is known now to a manifest that is about to be written.
+    fn complete(&self, manifest: &mut Manifest) {
+        self.origin.record_in(manifest);
+        let last_time = manifest.files().last().map(|part| part.time).unwrap_or_default();
+        // The servers' clock has been set back since their last txn, and no later one shows that yet.
+        if self.clocks.is_in_future(last_time) {
+            let step = ClockStep { after: manifest.log_end(), from: last_time, to: self.clocks.latest() };
+            step.add_to(&mut manifest.clock_steps);
+        }
     }
 
     /// Adds txns to the current backup, up to `until`. `source` is a log file. Returns the part of the log that was
@@ -380,7 +480,7 @@ impl BackupWriter {
     /// See [`WriteError`].
     pub fn add_log(&mut self, source: impl Read, until: Option<Zxid>) -> Result<Option<BackupPart>, WriteError> {
         self.check_files()?;
-        if self.has_other_recipients() {
+        if self.why_kind_differs().is_some() {
             return Ok(None);
         }
         let Some(backup) = self.current() else { return Ok(None) };
@@ -402,6 +502,7 @@ impl BackupWriter {
                 None => tracing::debug!(%error, "cannot merge the last parts of the log"),
             },
         }
+        self.complete(&mut manifest);
         self.store(folder, &version, manifest)?;
         Ok(Some(part))
     }
@@ -420,6 +521,7 @@ impl BackupWriter {
         let folder = backup.name().to_owned();
         let mut manifest = backup.manifest().next_version();
         manifest.complete_until = Some(time);
+        self.complete(&mut manifest);
         let version = self.check_manifest()?;
         self.store(folder, &version, manifest)?;
         self.confirmed = Some(Instant::now());
@@ -456,7 +558,7 @@ impl BackupWriter {
         if is_bucket(self.location.address()) {
             for folder in self.location.folders()?.into_iter().filter(|folder| folder.as_str() > backup.name()) {
                 let other = self.location.backup(&folder).ok();
-                if other.is_some_and(|other| other.manifest().created > backup.manifest().created) {
+                if other.is_some_and(|other| other.manifest().order() > backup.manifest().order()) {
                     return Err(self.doubt(CommitError::OtherWriter));
                 }
             }

@@ -48,7 +48,9 @@ pub(super) struct Bucket {
     checksum_builder: Option<AmazonS3Builder>,
     /// Set once the provider has asked for a checksum.
     checksum_store: OnceLock<Arc<dyn ObjectStore>>,
-    lacks_conditional_writes: AtomicBool,
+    /// Whether the provider has accepted the condition that an object is new, and that it is unchanged.
+    accepted_conditions: [AtomicBool; 2],
+    has_warned_of_conditions: AtomicBool,
     /// What to add to an error, if no credentials were configured.
     credentials_hint: Option<String>,
 }
@@ -111,7 +113,8 @@ impl Bucket {
             retry_timeout,
             checksum_builder,
             checksum_store: OnceLock::new(),
-            lacks_conditional_writes: AtomicBool::new(false),
+            accepted_conditions: Default::default(),
+            has_warned_of_conditions: AtomicBool::new(false),
             credentials_hint,
         })
     }
@@ -124,33 +127,55 @@ impl Bucket {
     /// Writes an object if it still has the version `previous`, or for `None`, if there is none. Returns `false` if somebody
     /// else has written it. After an error it is unknown whether it was stored.
     pub(super) fn put_if(&self, path: &Path, bytes: &Bytes, previous: Option<&UpdateVersion>) -> io::Result<bool> {
-        let has_condition = previous.is_none_or(|version| version.e_tag.is_some());
-        let mut is_conditional = has_condition && !self.lacks_conditional_writes.load(Ordering::Relaxed);
-        let mut outcome = WriteOutcome::Unchanged;
-        if !is_conditional {
-            outcome = self.outcome(path, bytes, previous).map_err(|error| self.explain(&error))?;
+        if previous.is_some_and(|version| version.e_tag.is_none()) {
+            return match self.outcome(path, bytes, previous).map_err(|error| self.explain(&error))? {
+                WriteOutcome::Unchanged => self.put_without_condition(path, bytes, previous),
+                outcome => Ok(outcome == WriteOutcome::Stored),
+            };
         }
+        let has_accepted = &self.accepted_conditions[usize::from(previous.is_some())];
+        // Each write tries its condition, so that an error that has lasted for a while switches nothing off for good.
+        let is_known_to_refuse =
+            self.has_warned_of_conditions.load(Ordering::Relaxed) && !has_accepted.load(Ordering::Relaxed);
+        let mut refusals = 0;
         let mut attempts = 0;
-        while outcome == WriteOutcome::Unchanged {
-            let condition = previous.cloned().map_or(PutMode::Create, PutMode::Update);
-            let mode = if is_conditional { condition } else { PutMode::Overwrite };
-            let Err(error) = self.put_with(path, bytes, mode) else {
-                if !is_conditional && !self.lacks_conditional_writes.swap(true, Ordering::Relaxed) {
-                    tracing::warn!(
-                        "the bucket does not support conditional writes: make sure that only one zkd backup writes there"
-                    );
-                }
+        loop {
+            let Err(error) = self.put_with(path, bytes, previous.cloned().map_or(PutMode::Create, PutMode::Update))
+            else {
+                has_accepted.store(true, Ordering::Relaxed);
                 return Ok(true);
             };
-            outcome = self.outcome(path, bytes, previous).map_err(|_| self.explain(&error))?;
+            let outcome = self.outcome(path, bytes, previous).map_err(|_| self.explain(&error))?;
+            if outcome != WriteOutcome::Unchanged {
+                return Ok(outcome == WriteOutcome::Stored);
+            }
             attempts += 1;
-            if is_conditional && refuses_condition(&error) {
-                is_conditional = false;
-            } else if outcome == WriteOutcome::Unchanged && (attempts >= WRITE_ATTEMPTS || !is_conditional) {
+            if refuses_condition(&error) && !has_accepted.load(Ordering::Relaxed) {
+                refusals += 1;
+            }
+            if refusals == WRITE_ATTEMPTS || (refusals > 0 && is_known_to_refuse) {
+                return self.put_without_condition(path, bytes, previous);
+            }
+            if attempts == WRITE_ATTEMPTS {
                 return Err(self.explain(&error));
             }
         }
-        Ok(outcome == WriteOutcome::Stored)
+    }
+
+    /// For a provider that lacks conditional writes. The caller has just seen that the object has the version `previous`.
+    fn put_without_condition(&self, path: &Path, bytes: &Bytes, previous: Option<&UpdateVersion>) -> io::Result<bool> {
+        if let Err(error) = self.put_with(path, bytes, PutMode::Overwrite) {
+            return match self.outcome(path, bytes, previous) {
+                Ok(WriteOutcome::Unchanged) | Err(_) => Err(self.explain(&error)),
+                Ok(outcome) => Ok(outcome == WriteOutcome::Stored),
+            };
+        }
+        if !self.has_warned_of_conditions.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                "the bucket does not support conditional writes: make sure that only one zkd backup writes there"
+            );
+        }
+        Ok(true)
     }
 
     /// Stores a new file under the first of its [`names`] that is free, and returns that name.
@@ -286,10 +311,17 @@ fn version_of(meta: &ObjectMeta) -> UpdateVersion {
 /// Whether a write whose condition holds was refused because it has one. The library tells most statuses only as text.
 fn refuses_condition(error: &Error) -> bool {
     let text = error.to_string();
-    // S3 reports a connection that was silent for too long with the status 400, too.
+    // The status 400 also stands for passing errors, such as IncompleteBody, RequestTimeout and ExpiredToken.
+    let codes = ["NotImplemented", "NotSupported", "Unsupported", "InvalidArgument", "InvalidRequest", "InvalidHeader"];
     matches!(error, Error::NotImplemented { .. } | Error::Precondition { .. })
         || text.contains("501 Not Implemented")
-        || (text.contains("400 Bad Request") && !text.contains("RequestTimeout"))
+        || (text.contains("400 Bad Request") && codes.iter().any(|code| text.contains(code)))
+}
+
+/// Whether an object was not sent because it is in an archive class. These are the codes of S3 and Azure.
+pub(super) fn is_archived(error: &io::Error) -> bool {
+    let text = error.to_string();
+    text.contains("InvalidObjectState") || text.contains("BlobArchived")
 }
 
 fn asks_for_checksum(error: &Error) -> bool {
