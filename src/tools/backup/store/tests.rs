@@ -51,6 +51,10 @@ fn snapshot() -> Vec<u8> {
 }
 
 fn log(first: i64, changes: &[Change]) -> Vec<u8> {
+    log_with_times(first, changes, |zxid| zxid)
+}
+
+fn log_with_times(first: i64, changes: &[Change], second_of: impl Fn(i64) -> i64) -> Vec<u8> {
     let mut log = Vec::new();
     put_header(&mut log);
     for (zxid, change) in (first..).zip(changes) {
@@ -65,7 +69,8 @@ fn log(first: i64, changes: &[Change]) -> Vec<u8> {
             }
             Change::Delete(path) => (OpCode::DELETE, Txn::Delete(path.into())),
         };
-        let header = TxnHeader { session: SessionId(7), cxid: 1, zxid: Zxid(zxid), time_ms: zxid * SECOND_MS, op };
+        let header =
+            TxnHeader { session: SessionId(7), cxid: 1, zxid: Zxid(zxid), time_ms: second_of(zxid) * SECOND_MS, op };
         let mut body = Vec::new();
         LogEntry { header, txn, digest: None }.encode(&mut body);
         put_record(&mut log, &body);
@@ -322,6 +327,30 @@ fn the_newest_backup_before_a_moment_is_chosen() {
     assert_eq!([4999, 5000, 9999, 10_000, 14_000, 14_001].map(at), [None, Some(5), Some(5), Some(10), Some(10), None]);
     let error = catalog(&location).backup_for(&PointInTime::Time(0)).expect_err("too early").to_string();
     assert!(error.contains("is before the oldest backup") && error.contains("(transaction 0x5) to "), "{error}");
+}
+
+#[test]
+fn a_time_is_refused_if_a_wrong_clock_has_dated_the_txn_between_two_backups() {
+    for wrong in [1, 9000] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut writer = BackupWriter::open(directory.path().to_str().expect("text")).expect("a directory");
+        let add_txn = |writer: &mut BackupWriter, zxid: i64, second: i64| {
+            let txn = log_with_times(zxid, &[Change::Create("/a")], |_| second);
+            writer.add_log(&txn[..], None).expect("stored").expect("a txn");
+        };
+        writer.add_snapshot(&snapshot()[..], &origin(5)).expect("stored");
+        [(6, 6), (7, 7), (8, wrong)].into_iter().for_each(|(zxid, second)| add_txn(&mut writer, zxid, second));
+        let last_txn = Some((time(wrong), String::new()));
+        let second = SnapshotOrigin { relation: Relation::Continues, last_txn, ..origin(8) };
+        writer.add_snapshot(&snapshot()[..], &second).expect("stored");
+        [9, 10].into_iter().for_each(|zxid| add_txn(&mut writer, zxid, zxid));
+
+        let (second, offers) = if wrong == 1 { (6, ["0x7", "0x8"]) } else { (9, ["0x8", "0x9"]) };
+        let refusal = catalog(writer.location()).backup_for(&PointInTime::Time(second * SECOND_MS));
+        let refusal = refusal.expect_err("two points").to_string();
+        let expected = format!("--before {} for the first point, or --zxid {} for", offers[0], offers[1]);
+        assert!(refusal.contains(&expected), "{refusal}");
+    }
 }
 
 #[test]

@@ -128,7 +128,7 @@ def tiles_warn_when_zkd_status_does(consoles: Consoles, plain: Ensemble) -> None
         for one in ensemble:
             report_backup(one, "zxid=0x7f00000000&age_ms=0&max_age_ms=1")
         expect(tile(console, "Last backup")).to_have_class(WARN)
-        expect(console.page.locator("#verdict .notice")).to_contain_text("The continuous backup is overdue")
+        expect(console.page.locator("#verdict")).to_contain_text("The continuous backup is overdue")
         assert "The continuous backup is overdue" in status()
 
         with session(member) as client:

@@ -49,6 +49,10 @@ impl AwsSettings {
             Some((name.into_string().ok()?, value.to_owned()))
         };
         let variables = std::env::vars_os().filter_map(text).filter(|(name, _)| name.starts_with("AWS_")).collect();
+        Self::from_variables(variables)
+    }
+
+    fn from_variables(variables: BTreeMap<String, String>) -> io::Result<Self> {
         let mut settings = Self { variables, credentials_hint: None };
         settings.add_profile()?;
         if settings.is_true("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS") {
@@ -179,5 +183,30 @@ impl AwsSettings {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_setting_comes_from_the_first_source_that_has_it() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("config").display().to_string();
+        let profile =
+            "[default]\nregion=eu-west-1\nendpoint_url=https://own\naws_access_key_id=profile\naws_session_token=t";
+        fs::write(&file, profile).expect("written");
+        let found = |more: &[(&str, &str)]| {
+            let files = [("AWS_CONFIG_FILE", &*file), ("AWS_SHARED_CREDENTIALS_FILE", "/dev/null")];
+            let variables = files.iter().chain(more).map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+            let settings = AwsSettings::from_variables(variables.collect()).expect("valid");
+            let names = ["AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_REGION", ENDPOINTS[0]];
+            names.map(|name| settings.get(name).unwrap_or("-")).join(" ")
+        };
+        assert_eq!(found(&[("AWS_ACCESS_KEY_ID", "variable")]), "variable - eu-west-1 https://own");
+        assert_eq!(found(&[("AWS_WEB_IDENTITY_TOKEN_FILE", "/token")]), "- - eu-west-1 https://own");
+        assert_eq!(found(&[(CREDENTIALS[3], "/task"), ("AWS_REGION", "us-east-2")]), "profile t us-east-2 https://own");
+        assert_eq!(found(&[("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true")]), "profile t eu-west-1 -");
     }
 }

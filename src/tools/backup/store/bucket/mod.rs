@@ -350,6 +350,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_passing_error_is_no_refusal_of_a_condition() {
+        let refuses = |text: &str| refuses_condition(&Error::Generic { store: "S3", source: text.into() });
+        for code in ["IncompleteBody", "RequestTimeout", "ExpiredToken", "BadDigest", ""] {
+            assert!(!refuses(&format!("400 Bad Request: <Error><Code>{code}</Code></Error>")), "{code}");
+        }
+        assert!(
+            refuses("501 Not Implemented") && refuses("400 Bad Request: <Error><Code>InvalidArgument</Code></Error>")
+        );
+    }
+
+    #[test]
     fn an_error_document_is_reduced_to_its_code_and_message() {
         let text = "403 Forbidden: <?xml version=\"1.0\"?>\n<Error><Code>SignatureDoesNotMatch</Code><Message>Check\nyour key\
                     </Message><CanonicalRequest>x-amz-security-token:secret</CanonicalRequest></Error>";
