@@ -10,7 +10,7 @@
 # instructions of these stages.
 #
 # The build does not see git's history. To have `zkd --version` name the commit, add --build-arg ZKD_COMMIT="$(git rev-parse HEAD)".
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /zkd
 COPY . .
 ARG ZKD_COMMIT

@@ -24,7 +24,7 @@ jobs:
     needs: list
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests create namespaces and mount overlays, which cannot be on the container's own overlay.
       options: --init --privileged --volume /tmp
     timeout-minutes: 300

@@ -13,7 +13,7 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --privileged --volume /tmp
     timeout-minutes: 180
     steps:
@@ -27,7 +27,7 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests create namespaces and mount overlays, which cannot be on the container's own overlay.
       options: --init --privileged --volume /tmp
     timeout-minutes: 180

@@ -152,7 +152,7 @@ fn date(now: Now, at: Instant) -> String {
 
 fn date_in(zone: TimeZone, now: Now, at: Instant) -> String {
     let time = Timestamp::from_millisecond(now.wall_time_at(at).unix_millis()).unwrap_or(Timestamp::UNIX_EPOCH);
-    time.to_zoned(zone).strftime("%a %b %d %H:%M:%S %Z %Y").to_string()
+    time.to_zoned_datetime(zone).strftime("%a %b %d %H:%M:%S %Z %Y").to_string()
 }
 
 #[cfg(test)]

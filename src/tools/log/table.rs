@@ -53,7 +53,7 @@ impl TableWriter {
         if second != self.second {
             let Ok(time) = Timestamp::from_second(second) else { return out.write_str(&show_time(time_ms)) };
             self.second = second;
-            self.shown_second = time.to_zoned(self.zone.clone()).strftime("%Y-%m-%d %H:%M:%S").to_string();
+            self.shown_second = time.to_zoned_datetime(self.zone.clone()).strftime("%Y-%m-%d %H:%M:%S").to_string();
         }
         write!(out, "{}.{ms:03}", self.shown_second)
     }

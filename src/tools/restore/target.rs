@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use zkd_core::config::SharedSettings;
 use zkd_core::database::pipeline::Database;
 use zkd_core::files::new_database::NewDatabase;
@@ -157,7 +157,7 @@ pub(crate) fn put_in_place(
     written: Vec<Replacement<'_, RealDisk>>,
     targets: &[RestoreTarget],
 ) -> anyhow::Result<Vec<String>> {
-    let suffix = Zoned::now().strftime("before-%Y%m%d-%H%M%S").to_string();
+    let suffix = ZonedDateTime::now().strftime("before-%Y%m%d-%H%M%S").to_string();
     let mut kept = Vec::new();
     for (replacement, target) in written.into_iter().zip(targets) {
         let Directories { data_dir, data_log_dir, .. } = &target.directories;

@@ -30,7 +30,7 @@ pub(super) fn decode(bytes: &[u8], out: &mut String) {
 pub(super) fn short_date(time_ms: i64, zone: &TimeZone) -> String {
     Timestamp::from_millisecond(time_ms).map_or_else(
         |_| time_ms.to_string(),
-        |time| time.to_zoned(zone.clone()).strftime("%-m/%-d/%y, %-I:%M:%S %p %Z").to_string(),
+        |time| time.to_zoned_datetime(zone.clone()).strftime("%-m/%-d/%y, %-I:%M:%S %p %Z").to_string(),
     )
 }
 

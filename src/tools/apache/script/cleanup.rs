@@ -130,6 +130,6 @@ fn remove(logs: &Directory, snapshots: &Directory, old: &Purge) -> bool {
 /// The modification time, in Java's format.
 fn modified(dir: &Directory, name: &str) -> String {
     let zoned = dir.facts(name).ok().and_then(|file| jiff::Timestamp::from_second(file.modified_seconds).ok());
-    let zoned = zoned.map(|time| time.to_zoned(jiff::tz::TimeZone::system()));
+    let zoned = zoned.map(|time| time.to_zoned_datetime(jiff::tz::TimeZone::system()));
     zoned.map_or_else(String::new, |time| time.strftime("%b %-d, %Y, %-I:%M:%S %p").to_string())
 }

@@ -122,7 +122,7 @@ pub(super) fn stat(stat: &Stat) -> String {
 /// A time in the format of Java's `Date`. A time that is out of range is printed as a number.
 pub(crate) fn date(ms: i64, zone: &TimeZone) -> String {
     match Timestamp::from_millisecond(ms) {
-        Ok(time) => time.to_zoned(zone.clone()).strftime("%a %b %d %H:%M:%S %Z %Y").to_string(),
+        Ok(time) => time.to_zoned_datetime(zone.clone()).strftime("%a %b %d %H:%M:%S %Z %Y").to_string(),
         Err(_) => ms.to_string(),
     }
 }

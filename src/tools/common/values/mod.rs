@@ -110,7 +110,7 @@ pub(crate) fn session(text: &str) -> anyhow::Result<SessionId> {
 
 /// A time as the tools print it, in the time zone of this machine.
 pub(crate) fn show_time(time_ms: i64) -> String {
-    let time = Timestamp::from_millisecond(time_ms).map(|time| time.to_zoned(TimeZone::system()));
+    let time = Timestamp::from_millisecond(time_ms).map(|time| time.to_zoned_datetime(TimeZone::system()));
     time.map_or_else(|_| format!("{time_ms} ms"), |time| time.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string())
 }
 

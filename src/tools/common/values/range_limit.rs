@@ -1,7 +1,7 @@
 //! The start or end of a range of the log, which is a time or a zxid. Texts such as `1d` or `1797761700` can be both.
 
 use anyhow::anyhow;
-use jiff::{SignedDuration, Timestamp, Zoned};
+use jiff::{SignedDuration, Timestamp, ZonedDateTime};
 use zkd_core::wire::ids::Zxid;
 
 use super::times::{TIME_FORMS, doubt_whole_day, read_time, unix_time};
@@ -38,13 +38,13 @@ impl RangeLimit {
 
 /// Parses the start of a range.
 pub(crate) fn range_start(text: &str) -> anyhow::Result<RangeLimit> {
-    let now = Zoned::now();
+    let now = ZonedDateTime::now();
     read_limit(text, read_time(text, &now), now.timestamp())
 }
 
 /// Parses the end of a range.
 pub(crate) fn range_end(text: &str) -> anyhow::Result<RangeLimit> {
-    let now = Zoned::now();
+    let now = ZonedDateTime::now();
     read_limit(text, read_time(text, &now).map(|time| doubt_whole_day(text, time)), now.timestamp())
 }
 

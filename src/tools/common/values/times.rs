@@ -5,7 +5,7 @@ use std::env;
 use anyhow::{Context, anyhow, bail, ensure};
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
-use jiff::{Span, SpanRelativeTo, Timestamp, Zoned};
+use jiff::{Span, SpanRelativeTo, Timestamp, ZonedDateTime};
 
 use super::{TypedValue, is_digits, unquoted};
 
@@ -20,7 +20,7 @@ const TIMES_OF_DAY: [&str; 4] = ["%H:%M:%S%.f", "%H:%M", "%I:%M:%S %p", "%I:%M %
 
 /// Parses a time that selects a point in time, and returns it in ms since the Unix epoch. A time without a zone is in the local time zone.
 pub(crate) fn time(text: &str) -> anyhow::Result<i64> {
-    let read = read_time(text, &Zoned::now());
+    let read = read_time(text, &ZonedDateTime::now());
     let read = read.map_err(|why| anyhow!("invalid time {text:?}: {why}; expected for example {TIME_FORMS}"))?;
     Ok(doubt_whole_day(text, read).require_certain()?.as_millisecond())
 }
@@ -39,7 +39,7 @@ pub(super) fn doubt_whole_day(text: &str, mut read: TypedValue<Timestamp>) -> Ty
 }
 
 /// Reads a time. `now` also gives the local time zone. The error names the cause, but not the text.
-pub(super) fn read_time(text: &str, now: &Zoned) -> anyhow::Result<TypedValue<Timestamp>> {
+pub(super) fn read_time(text: &str, now: &ZonedDateTime) -> anyhow::Result<TypedValue<Timestamp>> {
     let text = unquoted(text);
     if let Ok(time) = text.parse::<Timestamp>() {
         let may_be_minutes = !text.contains(':') && text.rfind('-') == Some("2026-12-20 10".len());
@@ -87,7 +87,7 @@ pub(super) fn unix_time(text: &str) -> Option<Timestamp> {
 }
 
 /// Reads `now`, `2h`, `-2h` or `2 hours ago`. A day has 24 hours, as in durations.
-fn relative_time(text: &str, now: &Zoned) -> Option<Timestamp> {
+fn relative_time(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
     if text.eq_ignore_ascii_case("now") {
         return Some(now.timestamp());
     }
@@ -192,9 +192,9 @@ pub(super) mod tests {
     use super::*;
 
     /// 2026-12-20 13:15 in central Europe.
-    pub(in crate::common::values) fn now() -> Zoned {
+    pub(in crate::common::values) fn now() -> ZonedDateTime {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("valid");
-        "2026-12-20T12:15:00Z".parse::<Timestamp>().expect("valid").to_zoned(zone)
+        "2026-12-20T12:15:00Z".parse::<Timestamp>().expect("valid").to_zoned_datetime(zone)
     }
 
     #[test]

@@ -185,7 +185,7 @@ impl KeyDerivation {
         let mut key = Zeroizing::new(vec![0; length]);
         match self.function {
             DerivationFunction::Pkcs12(hash) => {
-                *key = with_hash!(hash, derive_key(password, salt, purpose, iterations.cast_signed(), length));
+                *key = with_hash!(hash, derive_key(password, salt, purpose, iterations.cast_signed(), length)).ok()?;
             }
             DerivationFunction::Pbkdf1Md5 => {
                 key.copy_from_slice(pbkdf1::<Md5>(password, salt, iterations).get(..length)?)

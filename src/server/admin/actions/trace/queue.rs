@@ -67,8 +67,7 @@ impl TraceQueue {
 
     /// Grants more credits, of which there may be `max` in all.
     pub(super) fn grant(&self, more: u64, max: u64) {
-        let _always =
-            self.credits.fetch_update(Relaxed, Relaxed, |credits| Some(credits.saturating_add(more).min(max)));
+        let _always = self.credits.try_update(Relaxed, Relaxed, |credits| Some(credits.saturating_add(more).min(max)));
     }
 
     /// The number of events that wait.
@@ -103,7 +102,7 @@ impl TraceSink for TraceQueue {
         if !self.wants(event) {
             return;
         }
-        if self.credits.fetch_update(Relaxed, Relaxed, |credits| credits.checked_sub(1)).is_err() {
+        if self.credits.try_update(Relaxed, Relaxed, |credits| credits.checked_sub(1)).is_err() {
             self.dropped.fetch_add(1, Relaxed);
             return;
         }
