@@ -78,6 +78,9 @@ fn a_restored_copy_may_take_over_unless_it_ran_beside_the_original() {
     let (successor, _running) = restored();
     succeed(&["backup", location, "--server", &successor, "--keep", "1"]);
     assert_eq!(list(location).len(), 2, "nothing proves that the original is gone");
+    original.connect().create("/alive", "").expect("created");
+    succeed(&["backup", location, "--server", &admin]);
+    assert!(refused(&["backup", location, "--server", &successor]).contains("a copy"));
 }
 
 #[test]

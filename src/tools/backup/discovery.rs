@@ -3,6 +3,7 @@
 use futures_util::future::join_all;
 use zkd_client::admin_api::http_client::{AdminUrl, Connector};
 use zkd_client::admin_api::overview::{Absence, Member, MemberInfo, NamedServer, Route, Targets, collect};
+use zkd_core::config::is_loopback;
 
 use crate::common::remote::{Remote, admin_of};
 
@@ -14,6 +15,8 @@ pub(super) struct Discovery {
     pub(super) unidentified: Vec<AdminUrl>,
     /// What the servers at `urls` have told about themselves.
     pub(super) infos: Vec<(AdminUrl, MemberInfo)>,
+    /// The admin servers of the named servers, with the hosts as they were named.
+    pub(super) aliases: Vec<AdminUrl>,
 }
 
 /// Why no admin server is known. Each has the reasons of all named servers.
@@ -49,10 +52,14 @@ pub(super) async fn admin_servers(
     let mut unidentified = Vec::new();
     let mut reasons = Vec::new();
     let mut infos = Vec::new();
+    let mut aliases = Vec::new();
     for (server, members) in targets.servers.iter().zip(&surveys) {
         let member = members.iter().find(|member| member.named).cloned().unwrap_or_default();
         let why = match named_admin(server, &member) {
             Ok(url) => {
+                // A server may announce its IP address, which is less lasting than the name that the user has given.
+                let named_hosts = server.routes.iter().map(|route| route.place().0).filter(|host| !is_loopback(host));
+                aliases.extend(named_hosts.map(|host| AdminUrl { host: host.to_owned(), ..url.clone() }));
                 infos.extend(member.info.map(|info| (url.clone(), info)));
                 all.push(url);
                 continue;
@@ -91,7 +98,7 @@ pub(super) async fn admin_servers(
             urls.push(url);
         }
     }
-    Ok(Discovery { urls, unidentified, infos })
+    Ok(Discovery { urls, unidentified, infos, aliases })
 }
 
 /// The members that each named server leads to. Each is asked on its own, so that each result can be matched with its address.

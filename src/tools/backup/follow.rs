@@ -184,6 +184,7 @@ pub(super) fn follow(
         housekeeper: Housekeeper::start(housekeeping)?,
         needs_housekeeping: true,
         previous_run,
+        clock_read: (Timestamp::now(), Instant::now()),
         discovered_at: Instant::now(),
         // Assume at first that the servers can send their log.
         has_log: true,
@@ -239,6 +240,8 @@ struct Follower<'a> {
     needs_housekeeping: bool,
     /// What [`last_run`] was before then.
     previous_run: Option<Timestamp>,
+    /// The time at the start or at the last snapshot, by both kinds of clock.
+    clock_read: (Timestamp, Instant),
     discovered_at: Instant,
     has_log: bool,
     /// When the last snapshot was taken. It is not stored if nothing had changed.
@@ -318,8 +321,12 @@ impl Follower<'_> {
     fn copy_snapshot(&mut self) -> anyhow::Result<()> {
         // A member may have begun to doubt its tree.
         self.find_members(self.discovered_at.elapsed() > PAUSE_FIRST)?;
-        self.previous_run = last_run(self.copier);
+        // If the clock has just jumped, the location has recorded the wrong time already.
+        let (time, read_at) = self.clock_read;
+        let steady_now = time.checked_add(read_at.elapsed()).unwrap_or(time);
+        self.previous_run = last_run(self.copier).map(|recorded| recorded.min(steady_now));
         let copied = self.copier.copy_snapshot()?;
+        self.clock_read = (Timestamp::now(), Instant::now());
         if self.copier.writer.origin.is_suspect {
             tracing::error!("{SUSPECT}");
         }

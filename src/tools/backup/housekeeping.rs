@@ -103,6 +103,9 @@ impl Housekeeping {
     }
 
     fn remove_unless_damaged(&self, old: &Backup, backups: &mut Vec<Backup>) -> anyhow::Result<()> {
+        if self.checksums.has_failed(old) {
+            return Ok(());
+        }
         if let Some(damage) = self.location.find_damage(old)? {
             tracing::warn!("{damage}; it is left as it is");
             return Ok(());

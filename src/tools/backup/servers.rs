@@ -57,6 +57,8 @@ pub(super) struct Servers {
     refusing: Vec<AdminUrl>,
     /// What the members told when they were last found.
     infos: Vec<(AdminUrl, MemberInfo)>,
+    /// Other names of some of `urls`.
+    aliases: Vec<AdminUrl>,
     /// By the last response.
     clocks: Cell<Clocks>,
 }
@@ -103,6 +105,7 @@ impl Servers {
             ever_found: Vec::new(),
             refusing: Vec::new(),
             infos: Vec::new(),
+            aliases: Vec::new(),
             clocks: Cell::default(),
         }
     }
@@ -119,6 +122,7 @@ impl Servers {
         // If nobody has responded, what they have told before is still the best that is known.
         if !found.infos.is_empty() {
             self.infos = found.infos;
+            self.aliases = found.aliases;
         }
         for url in self.urls.iter().chain(&found.unidentified) {
             self.ever_found.retain(|known| known != url);
@@ -143,7 +147,7 @@ impl Servers {
     }
 
     pub(super) fn origin(&self) -> BackupOrigin {
-        origin_of(&self.urls, &self.ever_found, &self.infos)
+        origin_of(&[&self.urls[..], &self.aliases].concat(), &self.ever_found, &self.infos)
     }
 
     /// Whether this member doubts its own tree.
@@ -164,7 +168,7 @@ impl Servers {
             tracing::warn!(
                 server = Self::name(url),
                 ahead_seconds = ahead.as_secs(),
-                "the clocks of this host and of the server differ; backups record the earlier time as their end"
+                "the clocks of this host and of the server differ; backups and their retention go by the earlier time"
             );
         }
     }

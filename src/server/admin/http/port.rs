@@ -18,6 +18,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{HeaderMap, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use jiff::fmt::rfc2822::DateTimePrinter;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::runtime::Runtime;
@@ -234,6 +235,11 @@ pub(super) async fn serve_requests(
         let (handler, caller, busy) = (Arc::clone(handler), caller.clone(), slot.mark_busy());
         async move {
             let mut response = handler.answer(request, caller).await;
+            // The library's own date is cached, and stands still after the clock is set back.
+            let date = DateTimePrinter::new().timestamp_to_rfc9110_string(&jiff::Timestamp::now());
+            if let Some(date) = date.ok().and_then(|date| date.try_into().ok()) {
+                response.headers_mut().insert(hyper::header::DATE, date);
+            }
             if is_secure {
                 response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, USE_ONLY_HTTPS);
             }

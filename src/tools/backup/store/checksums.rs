@@ -1,6 +1,6 @@
 //! Finds out whether a backup is sound, by the checksums of its files. That needs no key.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -28,9 +28,17 @@ pub enum Soundness {
 pub struct Checksums {
     /// When each file was read, by its folder and its checksum.
     verified: HashMap<(String, String), Instant>,
+    /// The backups in which a file has had the wrong checksum.
+    corrupt: HashSet<String>,
 }
 
 impl Checksums {
+    /// Whether [`check`](Self::check) has found a wrong checksum in this backup.
+    #[must_use]
+    pub fn has_failed(&self, backup: &Backup) -> bool {
+        self.corrupt.contains(backup.name())
+    }
+
     /// Checks the lengths of all files, and reads those that were not read within `max_age`. `check_stop` can end that with an error.
     ///
     /// # Errors
@@ -55,7 +63,11 @@ impl Checksums {
             match check_part(&location.objects, backup.name(), part, &mut |_| check_stop()) {
                 Ok(()) => _ = self.verified.insert(file, Instant::now()),
                 Err(error) if is_archived(&error) => return Ok(Soundness::Archived(Damage::archived(backup.name()))),
-                Err(error) => return Ok(Soundness::Damaged(Damage::reported_by(&error).ok_or(error)?)),
+                Err(error) => {
+                    let damage = Damage::reported_by(&error).ok_or(error)?;
+                    self.corrupt.insert(backup.name().to_owned());
+                    return Ok(Soundness::Damaged(damage));
+                }
             }
         }
         Ok(Soundness::Sound)

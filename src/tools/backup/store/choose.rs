@@ -126,22 +126,29 @@ impl Catalog {
         }
     }
 
-    /// Fails if the servers' clock has shown this time twice. The two points can be in different backups.
+    /// Fails if a wrong clock of the servers makes this time match two points. The two points can be in different backups.
     fn refuse_repeated_time(&self, time_ms: i64) -> Result<(), BackupError> {
         let timeline = Timeline(&self.backups);
         let found = self.backups.iter().find_map(|backup| Some((backup, backup.clock_step_at(time_ms)?)));
-        let Some((backup, step)) = found else { return Ok(()) };
         let mut near = timeline.at_time(time_ms);
-        near.push(backup);
-        near.extend(timeline.previous(backup));
-        let is_near = |other: &&Backup| other.ensemble() == backup.ensemble() && near.contains(other);
+        // The txns of a wrong clock can be at the end of one backup, and the step back in the next.
+        let has_steps = |backup: &Backup| !backup.manifest().clock_steps.is_empty();
+        let follows_near = |next: &&Backup| timeline.previous(next).is_some_and(|previous| near.contains(&previous));
+        let mut with_steps: Vec<_> = self.backups.iter().filter(follows_near).collect();
+        with_steps.extend(near.iter().filter_map(|backup| timeline.previous(backup)));
+        with_steps.retain(|backup| has_steps(backup));
+        with_steps.extend(found.map(|(backup, _)| backup));
+        let Some(ensemble) = with_steps.last().map(|backup| backup.ensemble()) else { return Ok(()) };
+        near.extend(with_steps.iter().flat_map(|backup| timeline.chain(backup).take(2)));
+        let is_near = |other: &&Backup| other.ensemble() == ensemble && near.contains(other);
         let near: Vec<_> = self.backups.iter().filter(is_near).cloned().collect();
         let disk = BackupDisk::new(&self.location.objects, &near);
-        if let Err(both_zxids @ PointInTimeError::ClockWentBack { .. }) =
+        if let Err(both_zxids @ (PointInTimeError::ClockWentBack { .. } | PointInTimeError::WrongClock { .. })) =
             find_position(&disk, &PointInTime::Time(time_ms))
         {
             return Err(both_zxids.into());
         }
+        let Some((_, step)) = found else { return Ok(()) };
         let [from, to] = [step.from, step.to].map(|time| zoned_time(time.as_millisecond()));
         Err(BackupError::RepeatedTime { after: step.after, from, to })
     }

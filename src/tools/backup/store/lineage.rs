@@ -4,7 +4,7 @@
 //!    have the ID of that ensemble, or a [`Witness`] of it.
 //! 2. A descendant is the same ensemble only if it has [its members](BackupOrigin::has_members_of).
 //! 3. With other members, it may be a test system. If it was restored, it gets an ID of its own, unless it has changes from a time
-//!    for which the backups are complete without them. An Apache server does not show a restore, and is treated in the same way.
+//!    for which the backups are complete without them. It is refused later if the original goes on. An Apache server does not show a restore, and is treated in the same way.
 //! 4. Copies and strangers are refused, unless the operator accepts them.
 
 use std::ops::ControlFlow;
@@ -143,6 +143,8 @@ impl Lineage {
                 zoned_time(news_ms),
                 zoned_time(complete_ms)
             ))
+        } else if own.is_some_and(|own| own != current) && was_restored {
+            Some("was restored from them, and that ensemble has been backed up since, so it is a copy".to_owned())
         } else if own.is_none() && origin.has_log && !was_restored {
             Some(
                 "has their data, but none of that ensemble's members, so it may be a copy such as a test system"

@@ -15,6 +15,8 @@ use zkd_core::wire::txn::{CreateKind, LogEntry, Txn, TxnHeader};
 
 /// The longest pause between two deletions that belong to the same subtree deletion, in ms.
 pub const PAUSE_MAX_MS: i64 = 10_000;
+/// A smaller step back of the txns' times is taken for a difference between the clocks of two leaders, in ms.
+const STEP_MIN_MS: i64 = 60_000;
 
 /// A point in time in the history of a database.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -112,7 +114,7 @@ impl fmt::Display for FoundDeletion {
 /// A time in this machine's zone with its offset from UTC, in a form that `--time` accepts.
 #[must_use]
 pub fn zoned_time(time_ms: i64) -> String {
-    let time = Timestamp::from_millisecond(time_ms).map(|time| time.to_zoned(TimeZone::system()));
+    let time = Timestamp::from_millisecond(time_ms).map(|time| time.to_zoned_datetime(TimeZone::system()));
     time.map_or_else(|_| format!("{time_ms} ms"), |time| time.strftime("%Y-%m-%d %H:%M:%S%.3f%:z").to_string())
 }
 
@@ -147,6 +149,19 @@ pub enum PointInTimeError {
         later: TxnHeader,
         /// The last txn whose time is not later.
         earlier: TxnHeader,
+    },
+    /// The txns beside the requested time may have been dated by a wrong clock.
+    #[error(
+        "the servers' clock went back after transaction {after}, so it is unknown whether the transactions {first} to {last} are \
+         before that time. Use --before {first} to leave them out, or --zxid {last} to include them. `zkd log` shows them"
+    )]
+    WrongClock {
+        /// The txn before the step.
+        after: Zxid,
+        /// The first txn in doubt.
+        first: Zxid,
+        /// The last one.
+        last: Zxid,
     },
     /// The log is damaged after the first txn with a later time than the requested one.
     #[error(
@@ -190,21 +205,41 @@ pub fn find_position(disk: &dyn Disk, point: &PointInTime) -> Result<LogPosition
 fn find_time(disk: &dyn Disk, time_ms: i64) -> Result<LogPosition, PointInTimeError> {
     let mut first_later: Option<TxnHeader> = None;
     let mut last_earlier: Option<TxnHeader> = None;
+    let mut previous: Option<TxnHeader> = None;
+    // The last txn before a step back that leaves the time of a txn beside the point unknown, and the txns that may be meant.
+    let mut doubt: Option<(TxnHeader, Zxid, Zxid)> = None;
     let gaps = each_txn(disk, Zxid::ZERO, |entry| {
-        if entry.header.time_ms <= time_ms {
-            last_earlier = Some(entry.header);
+        let txn = entry.header;
+        let is_far_before = |other: &TxnHeader| txn.time_ms.saturating_add(STEP_MIN_MS) < other.time_ms;
+        let before = previous.replace(txn).filter(is_far_before);
+        if txn.time_ms <= time_ms {
+            last_earlier = Some(txn);
+            // Its clock may have been behind, so that it is really later.
+            doubt = match (before, doubt) {
+                (Some(before), None) => Some((before, txn.zxid, txn.zxid)),
+                (_, Some((before, first, _))) if is_far_before(&before) => Some((before, first, txn.zxid)),
+                _ => None,
+            };
+        } else if let Some(before) = before
+            && let Some(later) = first_later.filter(is_far_before)
+        {
+            // The clock of `later` was ahead, so it may really be earlier.
+            doubt.get_or_insert((before, later.zxid, before.zxid));
         } else {
-            first_later.get_or_insert(entry.header);
+            first_later.get_or_insert(txn);
         }
         ControlFlow::Continue(())
     });
+    if let Some((later, earlier)) = first_later.zip(last_earlier).filter(|(later, earlier)| earlier.zxid > later.zxid) {
+        return Err(PointInTimeError::ClockWentBack { later, earlier });
+    }
+    if let Some((before, first, last)) = doubt {
+        return Err(PointInTimeError::WrongClock { after: before.zxid, first, last });
+    }
     let Some(later) = first_later else {
         gaps?;
         return Ok(LogPosition { end_ms: last_earlier.map(|txn| txn.time_ms), ..LogPosition::LATEST });
     };
-    if let Some(earlier) = last_earlier.filter(|earlier| earlier.zxid > later.zxid) {
-        return Err(PointInTimeError::ClockWentBack { later, earlier });
-    }
     let gaps = gaps.map_err(|cause| PointInTimeError::UnreadableAfter { next: later.zxid, cause })?;
     match gaps.into_iter().find(|gap| gap.before == later.zxid) {
         Some(gap) => Err(PointInTimeError::InGap(gap)),
@@ -390,6 +425,22 @@ mod tests {
             [1500, 9200].map(|time| find(&disk, PointInTime::Time(time))),
             [Some((Some(1), 0)), Some((Some(5), 0))]
         );
+    }
+
+    #[test]
+    fn a_time_beside_txns_from_a_wrong_clock_is_refused() {
+        const HOUR: i64 = 3_600_000;
+        for wrong in [0, 99] {
+            let disk = MemoryDisk::new();
+            let hours = [10, wrong, wrong, 20, 21];
+            write(
+                &disk,
+                &(1..).zip(hours).map(|(zxid, hour)| (zxid, hour * HOUR, 7, create("/a"))).collect::<Vec<_>>(),
+            );
+            let refusal = find_position(&disk, &PointInTime::Time(15 * HOUR)).expect_err("in doubt").to_string();
+            assert!(refusal.contains("--before 0x2 ") && refusal.contains("--zxid 0x3 "), "{refusal}");
+            assert_eq!(find(&disk, PointInTime::Time(20 * HOUR)).is_some(), wrong == 0);
+        }
     }
 
     #[test]

@@ -50,7 +50,7 @@ fn invalid(text: &str, examples: &str) -> anyhow::Error {
     let value = unquoted(text);
     let cause = match value.parse::<Span>() {
         Ok(span) if span.get_months() != 0 || span.get_years() != 0 => "months and years vary in length, so use days; ",
-        Err(_) if value.ends_with('M') => "M could mean minutes (write m) or months (use days); ",
+        Err(_) if value.ends_with('M') => "M could mean minutes (write min) or months (use days); ",
         Err(_) if is_digits(value) => "the unit is missing; ",
         _ => "",
     };
