@@ -421,6 +421,23 @@ fn a_majority_that_was_skipped_undoes_the_restore_only_after_the_printed_step() 
 }
 
 #[test]
+fn a_member_that_was_restored_to_a_later_point_than_the_others_keeps_it() {
+    let mut ensemble = Ensemble::start(3, "");
+    let all = [1, 2, 3].map(Sid);
+    let mut client = ensemble[Sid(1)].connect();
+    client.create("/old", "").expect("created");
+    let points = [(); 2].map(|()| Zxid(client.set("/old", "").expect("written").mzxid).to_string());
+    all.into_iter().for_each(|sid| assert!(ensemble[sid].stop().success()));
+    let source = ensemble[Sid(1)].data_dir();
+    for (sid, point) in [(3, &points[0]), (2, &points[0]), (1, &points[1])] {
+        let config = ensemble[Sid(sid)].config_file();
+        succeed(&["restore", text(&source), "--zxid", point, "--config", text(&config), "--force"]);
+    }
+    all.into_iter().for_each(|sid| ensemble[sid].launch());
+    eventually("it refuses", || ensemble[Sid(1)].log().contains("to the same point").then_some(()));
+}
+
+#[test]
 fn a_separate_log_is_found_or_asked_for() {
     let logs = tempfile::tempdir().expect("a directory");
     let mut server = Server::standalone(&format!("dataLogDir={}\n", text(logs.path())));

@@ -3,11 +3,9 @@
 use std::io;
 
 use crate::database::storage::disk::read_if_exists;
+pub use crate::database::storage::flushed_zxid::COMMITTED_FILE;
 use crate::database::storage::{Dir, Disk};
 use crate::wire::ids::Zxid;
-
-/// The name of the file.
-pub const COMMITTED_FILE: &str = "committedZxid";
 
 /// Returns 0 if the file names no txn, and `None` if it is damaged.
 ///

@@ -27,11 +27,9 @@ pub fn epoch_as_member(
     let recorded = record.filter(|record| !record.is_outdated(epoch)).map(|record| record.configurations.clone());
     let members =
         recorded.filter(|members| !members.is_empty()).unwrap_or_else(|| members_in(database).into_iter().collect());
-    // The data of an observer are not the only voter's.
-    let is_only_voter = |members: &Ensemble| {
-        let is_alone = members.servers().count() == 1;
-        is_alone || my_id.is_some_and(|me| members.voters().eq([me]))
-    };
+    // The data of an observer, or of a follower that its leader does not list, are not the only voter's.
+    let is_only_voter =
+        |members: &Ensemble| my_id.map_or_else(|| members.servers().count() == 1, |me| members.voters().eq([me]));
     let was_only_voter = !members.is_empty() && members.iter().all(is_only_voter);
     (!has_served_alone && !was_only_voter).then_some(epoch)
 }

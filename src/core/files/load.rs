@@ -9,13 +9,14 @@ use std::io;
 
 use tracing::warn;
 
+use super::committed_zxid::{flush_committed, read_committed, write_committed};
 use super::empty_database::{forget_initialized, may_vote_empty};
 use crate::database::storage::consent::{Consent, remove_initialize_file};
 use crate::database::storage::damage::{is_damage, mend_end_byte};
 use crate::database::storage::disk::{read_if_exists, temporary_name};
 use crate::database::storage::epochs::{EpochError, EpochFile, Epochs, open_epochs, read_epoch};
 use crate::database::storage::flushed_zxid::{Flushed, read_flushed};
-use crate::database::storage::last_logged::{read_last_logged, remove_last_logged, write_incomplete};
+use crate::database::storage::last_logged::{LastLogged, read_last_logged, remove_last_logged, write_incomplete};
 use crate::database::storage::log_files::{LogFile, TailKind, list_logs};
 use crate::database::storage::recovery::{
     DatabaseOrigin, LAST, MissingTxns, Recovered, RecoveryError, RecoveryNote, RecoveryOptions, RecoveryTarget,
@@ -113,7 +114,10 @@ fn has_lost_txns(
         notes.push(RecoveryNote::LastLoggedDamaged);
     }
     // `logged` and `flushed` are `Some` only if they name a txn that the database lacks.
-    let logged = recorded.last.filter(|last| last.zxid > found);
+    // A txn is recorded as committed only once this server has flushed it, and that record follows the log more closely.
+    let committed = read_committed(disk)?.filter(|zxid| zxid.counter() != 0).unwrap_or_default();
+    let logged = recorded.last.map(|last| LastLogged { zxid: last.zxid.max(committed), ..last });
+    let logged = logged.filter(|last| last.zxid > found);
     let (flushed, is_copy) = match read_flushed(disk)? {
         Flushed::UpTo(last) if last.zxid > found => (Some(last), false),
         other => (None, other == Flushed::Copied),
@@ -123,7 +127,7 @@ fn has_lost_txns(
     let Some(last) = newest_record else { return Ok(false) };
     // If an Apache server has truncated the log, it has also written a snapshot.
     if found > Zxid::ZERO && last.is_outdated(disk)? {
-        remove_last_logged(disk)?;
+        forget_records(disk, committed.min(found))?;
         return Ok(false);
     }
     let missing = MissingTxns { last, found: found.max(Zxid::ZERO) };
@@ -136,9 +140,18 @@ fn has_lost_txns(
     if !is_copy || list_logs(disk)?.is_empty() {
         return Err(RecoveryError::Missing(missing));
     }
-    remove_last_logged(disk)?;
+    forget_records(disk, committed.min(found))?;
     notes.push(RecoveryNote::EndMissing(missing));
     Ok(false)
+}
+
+/// Keeps the next start from finding the same txns missing. The txns up to `committed` are there.
+fn forget_records(disk: &dyn Disk, committed: Zxid) -> io::Result<()> {
+    if read_committed(disk)? > Some(committed) {
+        write_committed(disk, committed)?;
+        flush_committed(disk)?;
+    }
+    remove_last_logged(disk)
 }
 
 /// The cases of storage.md 7 without a snapshot.

@@ -44,7 +44,10 @@ fn txns_after_a_hole_are_gone_for_every_reader() {
     assert_eq!(cleanup.cut, Some((name.clone(), end_of(3) as u64)));
 
     let notes = default_run(&disk).1.expect("a crash").notes;
-    assert!(matches!(notes[..], [RecoveryNote::TailCut(Tail { kind: TailKind::Reordered, .. })]), "{notes:?}");
+    assert!(
+        matches!(notes[..], [RecoveryNote::TailCut(Tail { kind: TailKind::Reordered, .. }), RecoveryNote::TailKept(_)]),
+        "{notes:?}"
+    );
     assert_eq!(disk.size(Dir::Logs, &name).ok(), Some(end_of(3) as u64));
     log(&disk, &(4..=20).collect::<Vec<_>>());
     assert_eq!(default_run(&disk).1.expect("intact").last_zxid, Zxid(20));

@@ -48,7 +48,9 @@ struct Zxids {
 
 impl Progress {
     fn zxids(&self) -> Zxids {
-        Zxids { durable: Zxid(self.durable.load(Relaxed)), committed: Zxid(self.committed.load(Relaxed)) }
+        let durable = Zxid(self.durable.load(Relaxed));
+        // A quorum can commit what this server has not flushed. A start would take such a txn for lost.
+        Zxids { durable, committed: Zxid(self.committed.load(Relaxed)).min(durable.max(Zxid::ZERO)) }
     }
 
     /// Notes a failed disk, if the result of writing the file `name` shows one. Returns any other error.
@@ -107,7 +109,8 @@ impl ProgressRecorder {
         if zxids.durable != self.written.durable {
             progress.note_result(FLUSHED_FILE, write_flushed(disk, zxids.durable));
         }
-        if zxids.committed != self.written.committed {
+        // Zero means unknown, as during a truncation. The file then keeps what it knows.
+        if zxids.committed != self.written.committed && zxids.committed > Zxid::ZERO {
             let error = progress.note_result(COMMITTED_FILE, write_committed(disk, zxids.committed));
             let has_failed_before = std::mem::replace(&mut self.has_failed, error.is_some());
             if !has_failed_before && let Some(error) = error {
@@ -182,10 +185,10 @@ impl<D: SharedDisk> ServerFiles<D> {
     pub fn finish(&self) {
         self.write_last_logged();
         let disk = &*self.disk;
+        let committed = self.progress.zxids().committed;
         // Nothing is truncated. This excludes the recorder, and leaves it no zxid for `flushedZxid`.
         self.while_truncating(|| {
             self.progress.note_result(FLUSHED_FILE, disk.remove(Dir::Logs, FLUSHED_FILE));
-            let committed = self.progress.zxids().committed;
             if committed > Zxid::ZERO {
                 let written = write_committed(disk, committed).and_then(|()| flush_committed(disk));
                 self.progress.note_result(COMMITTED_FILE, written);

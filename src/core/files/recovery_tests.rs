@@ -494,8 +494,7 @@ fn a_zeroed_end_of_the_log_is_noticed_wherever_it_begins() {
     for at in HEADER_LENGTH..HEADER_LENGTH + 3 * record(1).len() {
         let disk = intact.clone();
         disk.edit(Dir::Logs, &name, |bytes| bytes[at..].fill(0)).expect("a log");
-        let alone = default_run(&disk.clone()).1.expect("a standalone server has nobody to wait for");
-        assert!(matches!(alone.notes[0], RecoveryNote::EndMissing(_)), "{at}");
+        assert!(matches!(default_run(&disk.clone()).1, Err(RecoveryError::Missing(_))), "{at}");
         assert_eq!(run(&disk, member()).1.expect("starts").origin, DatabaseOrigin::Lost, "{at}");
     }
 }
@@ -590,7 +589,7 @@ fn other_bytes_after_the_padding_are_reported_and_txns_there_are_refused() {
     let (told, recovered) = default_run(&disk);
     assert_eq!(told.applied, [1]);
     assert!(
-        matches!(&recovered.expect("a hole").notes[..], [RecoveryNote::HoleLeft(tail)] if tail.offset == second as u64)
+        matches!(&recovered.expect("a hole").notes[..], [RecoveryNote::HoleLeft(tail), RecoveryNote::TailKept(_)] if tail.offset == second as u64)
     );
     assert_eq!(disk.get(Dir::Logs, &name), before);
 }

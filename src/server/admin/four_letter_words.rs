@@ -110,7 +110,9 @@ impl FourLetterWords for FourLetterCommands {
             let refusal = format!("{name} is not executed because it is not in the whitelist.\n");
             return WordResponse::Text(refusal);
         }
-        if known.is_some() && !ALWAYS.contains(&&word) && self.view.mode() == Mode::Looking {
+        // Probes take the mode in these two for a sign of service, and a member with a suspect tree has a role but takes no clients.
+        let is_withheld = [b"srvr", b"stat"].contains(&&word) && self.view.role_status.read().no_service.is_some();
+        if known.is_some() && !ALWAYS.contains(&&word) && (self.view.mode() == Mode::Looking || is_withheld) {
             let end = if &word == b"hash" { "" } else { "\n" };
             return WordResponse::Text(format!("{NOT_SERVING}{end}"));
         }

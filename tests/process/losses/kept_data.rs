@@ -33,7 +33,7 @@ fn intact_txns_behind_a_lost_block_are_kept() {
     // A start brings the records of the last txn up to date.
     server.kill();
     server.start();
-    let records = ["flushedZxid", "lastLoggedZxid"].map(|name| database(&server).join(name));
+    let records = ["flushedZxid", "lastLoggedZxid", "committedZxid"].map(|name| database(&server).join(name));
     let flushed = records.each_ref().map(|file| fs::read(file).expect("read"));
     let mut client = server.connect();
     let paths: Vec<_> = (10..30).map(|number| format!("/acknowledged-{number}")).collect();

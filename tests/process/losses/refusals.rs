@@ -176,3 +176,34 @@ fn after_the_step_a_stale_member_leads_and_the_third_keeps_its_writes() {
     assert!(!zkd(&["status", &third.client_address().to_string()]).status.success());
     write(&ensemble[Sid(1)], "/later");
 }
+
+#[test]
+fn an_older_copy_of_only_the_log_directory_is_a_loss() {
+    for is_killed in [true, false] {
+        let volumes = tempfile::tempdir().expect("a directory");
+        let [logs, copy] = ["logs", "copy"].map(|name| volumes.path().join(name));
+        let mut server = Server::standalone(&format!("preAllocSize=64\ndataLogDir={}\n", logs.display()));
+        let committed = database(&server).join("committedZxid");
+        let write_and_record = |path| {
+            let mut client = server.connect();
+            client.create(path, "").expect("created");
+            let zxid = format!("{:016x}", client.get(path).expect("there").1.czxid);
+            eventually("it is recorded", || fs::read_to_string(&committed).ok().filter(|text| text.contains(&zxid)));
+        };
+        write_and_record("/first");
+        write_and_record("/kept");
+        fs::create_dir_all(copy.join("version-2")).expect("created");
+        for file in entries(&logs.join("version-2"), "") {
+            fs::copy(&file, copy.join("version-2").join(file.file_name().expect("a name"))).expect("copied");
+        }
+        write_and_record("/lost");
+        if is_killed {
+            server.kill();
+        } else {
+            server.stop();
+        }
+        fs::remove_dir_all(&logs).and_then(|()| fs::rename(&copy, &logs)).expect("replaced");
+        accept_refusal(&mut server, "this server had logged at least up to", None);
+        assert_eq!(znodes(&server), ["first", "kept"]);
+    }
+}

@@ -1,7 +1,8 @@
 //! The file `flushedZxid`: how far the log was flushed a moment ago. It shows that a disk has lost the end of the log.
 //!
 //! Unlike `lastLoggedZxid` it follows the log closely, and no write waits for it. So in a copy of a running server's directory it is
-//! often newer than the log. The file names its own inode, by which a copy is recognised.
+//! often newer than the log. The file names its own inode, by which a copy is recognised. A second line names that of a file
+//! in `dataDir`: if that is still the original, only the logs were replaced by an older copy, which is a loss.
 //!
 //! The file exists from the start of a server to its orderly stop. So even without a zxid it shows that the end of the log may not
 //! have been flushed.
@@ -14,13 +15,15 @@ use crate::wire::ids::{Epoch, Zxid};
 
 /// The name of the file, which is beside the logs so that a snapshot of their volume has both in one state.
 pub const FLUSHED_FILE: &str = "flushedZxid";
+/// A file beside the snapshots that is written in place, and so keeps its inode.
+pub const COMMITTED_FILE: &str = "committedZxid";
 
 /// What the file tells.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Flushed {
     /// It is missing or empty, or a crash has damaged it.
     Unknown,
-    /// The directory was copied from a server that had not been stopped.
+    /// Both directories were copied from a server that had not been stopped.
     Copied,
     /// The log was flushed this far.
     UpTo(LastLogged),
@@ -32,6 +35,8 @@ struct FlushedRecord {
     epoch: Epoch,
     /// The [`Disk::identity`] of the file into which this was written.
     identity: u64,
+    /// That of [`COMMITTED_FILE`] at the time. 0.6.0 does not record it.
+    beside_snapshots: Option<u64>,
 }
 
 /// The text always has the same length, so that it can be overwritten in place.
@@ -41,6 +46,7 @@ fn text(zxid: Zxid, epoch: Epoch, identity: u64) -> String {
 }
 
 fn parse(found: &str) -> Option<FlushedRecord> {
+    let (found, second_line) = found.split_at(found.find('\n')? + 1);
     let mut fields = found.split(' ');
     let zxid: Zxid = fields.next()?.parse().ok()?;
     let epoch: Epoch = fields.next()?.parse().ok()?;
@@ -49,14 +55,16 @@ fn parse(found: &str) -> Option<FlushedRecord> {
     if found != text(zxid, epoch, identity) {
         return None;
     }
-    Some(FlushedRecord { zxid, epoch, identity })
+    Some(FlushedRecord { zxid, epoch, identity, beside_snapshots: second_line.trim_end().parse().ok() })
 }
 
 pub(crate) fn read_flushed(disk: &dyn Disk) -> io::Result<Flushed> {
     let bytes = read_if_exists(disk, Dir::Logs, FLUSHED_FILE)?.unwrap_or_default();
     let Some(record) = parse(&String::from_utf8_lossy(&bytes)) else { return Ok(Flushed::Unknown) };
     if record.identity != disk.identity(Dir::Logs, FLUSHED_FILE)? {
-        return Ok(Flushed::Copied);
+        let found = disk.identity(Dir::Snapshots, COMMITTED_FILE).ok();
+        let is_data_dir_original = found.is_some() && found == record.beside_snapshots;
+        return Ok(if is_data_dir_original { Flushed::Unknown } else { Flushed::Copied });
     }
     Ok(Flushed::UpTo(LastLogged { zxid: record.zxid, epoch: record.epoch, data_log_dir: String::new() }))
 }
@@ -109,5 +117,7 @@ pub fn write_flushed(disk: &dyn Disk, zxid: Zxid) -> io::Result<()> {
     }
     let identity = disk.identity(Dir::Logs, FLUSHED_FILE)?;
     let epoch = accepted_epoch(disk)?.max(zxid.epoch());
-    disk.overwrite(Dir::Logs, FLUSHED_FILE, text(zxid, epoch, identity).as_bytes())
+    let beside_snapshots = disk.identity(Dir::Snapshots, COMMITTED_FILE).unwrap_or_default();
+    let lines = format!("{}{beside_snapshots:020}\n", text(zxid, epoch, identity));
+    disk.overwrite(Dir::Logs, FLUSHED_FILE, lines.as_bytes())
 }

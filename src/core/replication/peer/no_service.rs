@@ -145,7 +145,7 @@ impl QuorumPeer {
                 let has_given_way = self.no_service.ended_within(now, next_attempt).is_none();
                 let is_outdated = !has_quorum || (has_given_way && own_reason.is_some());
                 match (refusal, just_ended) {
-                    (None, _) if has_quorum && let Some(missing) = &self.no_service.missing_writes => missing.clone(),
+                    (None, _) if (has_quorum || just_ended.is_some()) && let Some(missing) = &self.no_service.missing_writes => missing.clone(),
                     (Some(refusal), Some(_)) => refusal.clone(),
                     (Some(refusal), None) if !is_outdated => refusal.clone(),
                     (None, Some(ended)) => format!("a new leader election has started: {ended}"),
@@ -153,7 +153,7 @@ impl QuorumPeer {
                 }
             }
             Role::Leading(leading) => {
-                leading.why_writes_may_be_missing(peer).unwrap_or_else(|| why_no_followers(peer, leading))
+                leading.why_writes_may_be_missing(peer).or_else(|| self.no_service.missing_writes.clone()).unwrap_or_else(|| why_no_followers(peer, leading))
             }
             Role::Following(following) => {
                 let leader = following.leader;

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::files::ServerDisk;
 use zkd_core::replication::peer::Mode;
 use zkd_core::wire::ids::SessionId;
 
@@ -14,6 +16,7 @@ use super::world::{Phase, World};
 impl World {
     /// Checks whether the current phase has reached its goal, and begins the next one.
     pub(crate) fn check(&mut self) {
+        self.move_kept_files_away();
         match self.phase {
             // A standalone server and the servers that join it get their lines first.
             Phase::Faults
@@ -63,6 +66,22 @@ impl World {
             self.describe_state()
         );
         self.schedule.at(self.now + ms(self.plan.tick_ms) / 2, Event::Check);
+    }
+
+    /// A server that may keep no more files waits, and tells the operator to move them.
+    fn move_kept_files_away(&mut self) {
+        for (server, status) in self.servers.iter().zip(&self.invariants.role_status) {
+            let is_told = status.no_service.as_ref().is_some_and(|why| why.contains("discarded.* to a safe place"));
+            if !is_told || self.phase == Phase::Faults || server.disk.risks_trouble() {
+                continue;
+            }
+            for dir in [Dir::Snapshots, Dir::Logs] {
+                let names = server.disk.names(dir).unwrap_or_default();
+                for name in names.iter().filter(|name| name.starts_with("discarded.")) {
+                    let _disk_is_full = server.disk.rename(dir, name, &format!("damaged.moved.{name}"));
+                }
+            }
+        }
     }
 
     fn end_faults(&mut self) {

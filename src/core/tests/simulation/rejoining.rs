@@ -71,7 +71,7 @@ impl World {
         let boot = self.boot_of(node);
         let mut joiner = known.unwrap_or(Joiner { leader, epoch, boot, witnesses: BTreeSet::new(), deadline: None });
         joiner.witnesses.insert(*from);
-        if joiner.deadline.is_none() && self.has_reached_leader(&joiner) {
+        if joiner.deadline.is_none() && self.has_reached_leader(&joiner) && !self.awaits_master(node) {
             if self.has_old_connection(node, leader) {
                 self.rejoining.delayed.insert(node);
             }
@@ -80,6 +80,13 @@ impl World {
         if self.is_waiting(node, &joiner) {
             self.rejoining.joiners.insert(node, joiner);
         }
+    }
+
+    /// Whether an observer has no master to learn from, because the leader serves alone with the oracle's word.
+    fn awaits_master(&self, node: usize) -> bool {
+        let members = self.servers[node].members.committed();
+        let needs_master = self.plan.observer_masters && members.is_observer(sid(node)) && members.voters().count() > 1;
+        needs_master && !self.invariants.role_status.iter().any(|status| status.mode == Mode::Follower)
     }
 
     fn has_reached_leader(&self, joiner: &Joiner) -> bool {

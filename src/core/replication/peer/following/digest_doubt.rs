@@ -72,6 +72,7 @@ pub(super) fn digest_message(peer: &mut PeerState, now: Now, message: DigestMess
             error!(%zxid, "the tree that the leader has just sent failed its digest check when that leader started");
             let is_certain = matches!(message, DigestMessage::Withheld(_));
             peer.set_suspicion(Some(Suspicion { since: zxid, is_certain }));
+            peer.losses.is_keeping_txns = true;
             peer.outbox.after_log(Output::Repair(RepairStep::KeepReplaced));
             Ok(())
         }

@@ -21,7 +21,7 @@ use crate::database::storage::repair::RepairStep;
 use crate::database::tree::{Tree, ZnodeRef};
 use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
-use crate::replication::zab::{EnsembleRecord, EpochHistory, HistoryState, OwnHistory, StateSummary};
+use crate::replication::zab::{EnsembleRecord, EpochHistory, EpochStart, HistoryState, OwnHistory, StateSummary};
 use crate::time::Instant;
 use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
 use crate::wire::txn::{LogEntry, Txn, TxnHeader};
@@ -365,15 +365,19 @@ impl PeerState {
         (is_unused && self.has_history()).then_some(last.epoch())
     }
 
-    /// D5: whether a leader with these epochs was not restored together with this server, nor later.
+    /// D5: whether a leader with these epochs was neither restored to this server's point, nor later.
     fn lacks_restore(&self, leader: &EpochHistory) -> bool {
         let Some(restore) = self.unused_restore() else { return false };
-        !leader.starts().iter().any(|start| start.epoch >= restore && is_epoch_of_restore(start.epoch))
+        let own = self.provenance.record.epochs.starts().iter().find(|start| start.epoch == restore);
+        // Members that are restored together get the same epoch, also from a source that is outdated on some hosts.
+        let point = own.map(|start| start.after).filter(|after| after.epoch() < restore).unwrap_or_default();
+        let covers = |start: &EpochStart| start.epoch > restore || (start.epoch == restore && start.after >= point);
+        !leader.starts().iter().any(|start| is_epoch_of_restore(start.epoch) && covers(start))
     }
 
     fn how_to_keep_own_history(&self) -> &'static str {
         if self.unused_restore().is_some() {
-            "This server was restored. To complete the restore, stop all members, restore each of them, and only then start them"
+            "This server was restored. To complete the restore, stop all members, restore each of them to the same point, and only then start them"
         } else if self.provenance.remains.is_some() {
             "Its own files are damaged or incomplete, so to keep those transactions, bring back a member that has them, or restore a \
              backup"

@@ -41,12 +41,10 @@ impl PeerState {
         self.publish_members(now);
     }
 
-    /// What this server gives up if it does without a quorum of the earlier voters; `None` if it requires none, or could not lead
-    /// anyway.
+    /// What this server gives up if it does without a quorum of the earlier voters; `None` if it requires none.
     pub(crate) fn loss_of_earlier_voters(&self) -> Option<Loss> {
         let membership = self.members.membership.as_ref()?;
-        let could_lead = self.provenance.state == HistoryState::Known && membership.committed().may_lead(self.me());
-        if membership.earlier().is_empty() || !could_lead {
+        if membership.earlier().is_empty() || self.provenance.state != HistoryState::Known {
             return None;
         }
         let earlier: BTreeSet<_> = membership.earlier().iter().flat_map(Ensemble::voters).collect();
@@ -212,7 +210,7 @@ fn explain_missing_voters(file: &str, membership: &Membership) -> Option<String>
     Some(format!(
         "the server.N entries give no vote to a majority of the voters recorded in this server's data ({}). Those may have newer \
          writes, so this server elects no leader without them. If you are removing some of them, start those with their old entries \
-         until a remaining server leads, or remove fewer at a time. {other_meaning}. If this is a copy, or they are gone, go on from the server with the newest data",
+         until a remaining server leads, or remove fewer at a time. {other_meaning}. If this is a copy, or they are gone, go on from the voter with the newest data",
         servers(in_data.voters())
     ))
 }

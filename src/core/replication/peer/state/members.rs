@@ -260,7 +260,8 @@ impl PeerState {
         if of_leader == 0 {
             return Some(format!(
                 "the leader has not admitted this server, whose configuration has the version {own:x} while the leader's has \
-                 none; if the leader lacks reconfigEnabled=true, set that there"
+                 none; if the leader lacks reconfigEnabled=true, set that there. Otherwise stop all servers, and run `zkd recover` on \
+                 the one with the newest data"
             ));
         }
         Some(format!(

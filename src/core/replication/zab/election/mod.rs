@@ -164,12 +164,13 @@ impl Election {
     /// A server that has lost its leader skips a round. The old leader begins the next round when it steps down, and can
     /// be elected again only after it has heard of the later one. If it can send and not receive, its votes stay too old.
     pub fn look(&mut self, now: Now, own: OwnHistory) {
-        if self.context.round == 0 && own == OwnHistory::Known(StateSummary::EMPTY) {
+        let is_first = self.context.round == 0;
+        if is_first && own == OwnHistory::Known(StateSummary::EMPTY) {
             self.context.bootstraps_at = self.context.config.bootstrap_wait.map(|wait| now.instant + wait);
         }
         let rounds = if matches!(self.phase, Phase::Paused { has_followed: true }) { 2 } else { 1 };
         self.context.round = self.context.round.saturating_add(rounds);
-        self.phase = Phase::Looking(Box::new(LeaderSearch::new(now, own, &self.context)));
+        self.phase = Phase::Looking(Box::new(LeaderSearch::new(now, own, is_first, &self.context)));
     }
 
     /// There is a new connection to a server. It gets this server's current vote (E4).

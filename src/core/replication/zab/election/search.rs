@@ -59,6 +59,9 @@ struct Claim {
 /// One search.
 #[derive(Debug)]
 pub(super) struct LeaderSearch {
+    me: Sid,
+    /// Whether it is the first since the server has started.
+    is_first: bool,
     own: OwnHistory,
     /// The last notification of each server on the connection that it has now.
     heard: BTreeMap<Sid, Heard>,
@@ -96,9 +99,11 @@ struct Candidacy {
 }
 
 impl LeaderSearch {
-    pub(super) fn new(now: Now, own: OwnHistory, context: &Context) -> Self {
+    pub(super) fn new(now: Now, own: OwnHistory, is_first: bool, context: &Context) -> Self {
         let config = context.config;
         Self {
+            me: context.me,
+            is_first,
             own,
             heard: BTreeMap::new(),
             choice: None,
@@ -158,9 +163,11 @@ impl LeaderSearch {
         called.chain(reported).chain(waiting.map(|(sid, _)| *sid)).collect()
     }
 
-    /// L2: an empty voter calls the observers too, and waits for them as for voters. They may have the only copy.
+    /// L2: a voter that is empty or has just started calls the observers too, and waits for them as for voters. They may have the
+    /// only copy.
     fn asked_observers(&self, membership: &Membership) -> Vec<Sid> {
-        if self.own != OwnHistory::Known(StateSummary::EMPTY) {
+        let is_voter = !membership.committed().is_observer(self.me);
+        if !is_voter || (!self.is_first && self.own != OwnHistory::Known(StateSummary::EMPTY)) {
             return Vec::new();
         }
         let members = membership.committed();

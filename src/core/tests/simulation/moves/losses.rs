@@ -22,7 +22,7 @@ pub(super) struct Past {
     pub(super) has_other_voter: bool,
     /// The move in which they, or those from which they were copied, were last restored or recovered.
     pub(super) restored_in: Option<u64>,
-    /// They are as that command has written them.
+    /// They are as that command has written them, and have writes.
     pub(super) is_fresh_restore: bool,
     /// The operator has accepted a loss here, and the server has not served since.
     pub(super) has_consent: bool,
@@ -145,12 +145,16 @@ impl Site {
     /// A server begins to serve, under this leader if it is a learner.
     pub(super) fn check_consent(&mut self, host: HostId, leader: Option<HostId>) {
         let past = self.hosts[host].volume.descent.past.clone();
-        let leaders_restore = self.hosts[leader.unwrap_or(host)].volume.descent.past.restored_in;
+        let mut leaders_restore = self.hosts[leader.unwrap_or(host)].volume.descent.past.restored_in;
+        // A new member can get the restored data from a leader that fails before anybody serves.
+        if leaders_restore.is_none() && leader.is_none() && !past.has_other_voter {
+            let has_same_data =
+                |other: &HostId| self.hosts[*other].process.is_some() && self.writes_at(*other) == self.writes_at(host);
+            let same = (0..self.hosts.len()).filter(has_same_data);
+            leaders_restore = same.filter_map(|other| self.hosts[other].volume.descent.past.restored_in).max();
+        }
         assert!(
-            !past.is_fresh_restore
-                || leaders_restore.is_some()
-                || self.plan.has_apache
-                || self.writes_at(host).is_empty(),
+            !past.is_fresh_restore || leaders_restore.is_some() || self.plan.has_apache,
             "[restore] {} was restored, and follows a leader that was not",
             self.name(host)
         );

@@ -3,6 +3,7 @@
 
 use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
 use zkd_core::files::survivors::is_recovered;
+use zkd_core::replication::zab::Ensemble;
 
 use super::Site;
 use super::files::ZOO_CFG;
@@ -14,7 +15,7 @@ use crate::schedule::{Us, ms};
 const SERVICE_BOUND: Us = ms(60_000);
 /// How long the operator waits before reading what the servers say.
 const PATIENCE: Us = ms(6000);
-/// How often the operator does what the servers say, before giving up.
+/// How often the operator does what the servers say, before running `zkd recover`, and again before giving up.
 const REMEDIES_MAX: usize = 12;
 
 /// What the operator means by entries that the servers doubt.
@@ -133,11 +134,21 @@ impl Site {
     }
 
     fn follow_advice(&mut self, group: usize, members: &[HostId]) {
-        for _ in 0..REMEDIES_MAX {
+        for attempt in 0..2 * REMEDIES_MAX {
             if self.wait_until(PATIENCE, |site| site.all_serve(members)) {
                 return;
             }
-            if !self.resynchronise_diverged(members) && !self.answer_doubt(group, Meaning::EntriesAreRight) {
+            let says = |site: &Self, words| members.iter().any(|host| site.complaint(*host).contains(words));
+            // One loss after the other can lead in a circle. The other remedy that the servers name gives all the same data.
+            let recovers = attempt == REMEDIES_MAX && says(self, "`zkd recover`");
+            if recovers || says(self, "cannot listen at the address in its entry") {
+                members.iter().for_each(|host| self.kill(*host));
+                members.iter().for_each(|host| self.install_files(*host, &Place::ZooCfg));
+                if recovers {
+                    self.recover(group, members, Ensemble::parse(&self.groups[group].entries.lines(None)).ok());
+                }
+                self.start_each(members);
+            } else if !self.resynchronise_diverged(members) && !self.answer_doubt(group, Meaning::EntriesAreRight) {
                 self.restart_those_that_wait(members);
                 self.empty_latecomers(members);
                 self.accept_one_loss(members);
@@ -208,7 +219,12 @@ impl Site {
             doubting.retain(|host| self.complaint(*host).contains("To accept the loss"));
             let history = |host: &HostId| {
                 let current = read_epoch(&self.hosts[*host].volume.disk.copy(), EpochFile::Current).ok().flatten();
-                (current, self.hosts[*host].process.as_ref().map(|process| process.storage.database.read().last_zxid()))
+                let is_voter = self.groups[group].entries.voters().contains(&self.hosts[*host].id);
+                (
+                    is_voter,
+                    current,
+                    self.hosts[*host].process.as_ref().map(|process| process.storage.database.read().last_zxid()),
+                )
             };
             let Some(newest) = doubting.into_iter().max_by_key(history) else { return false };
             self.groups[group].owed = &self.groups[group].owed & &self.writes_at(newest);

@@ -150,7 +150,7 @@ impl Site {
         let mut volume = Volume { disk, ..self.empty_volume() };
         volume.descent.lacks_marks = true;
         volume.descent.past.restored_in = Some(self.counts.moves);
-        volume.descent.past.is_fresh_restore = true;
+        volume.descent.past.is_fresh_restore = !numbers(database).is_empty();
         self.install_volume(host, volume);
     }
 }
