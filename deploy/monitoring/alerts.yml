@@ -19,7 +19,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: no server can be scraped"
       - alert: ZooKeeperQuorumAtRisk
-        # Apache and zkd 0.2.0 lack the metric. For them: the voters that are up, minus those that a majority needs.
+        # Apache lacks the metric. For its servers: the voters that are up, minus those that a majority needs.
         expr: |
           (failures_tolerated or (synced_followers - synced_non_voting_followers - floor(quorum_size / 2))) < 1
           and synced_followers > 0 and quorum_size > 2
@@ -178,7 +178,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} would need a damaged file at its next start"
       - alert: ZooKeeperProtectionNotEnforced
-        # Apache and zkd 0.2.0 have neither shared settings nor refused_by_app_rules.
+        # Apache has neither shared settings nor refused_by_app_rules.
         expr: |
           shared_protections_ignored > 0
           or ((znode_count unless on (job, instance) refused_by_app_rules) and on (job) shared_protections > 0)

@@ -2,7 +2,7 @@
 
     tests/system/run deployment/compose.py --zkd target/release/zkd
     tests/system/run deployment/compose.py --zkd target/release/zkd --only tags
-    tests/system/run deployment/compose.py --zkd target/release/zkd --only upgrade --previous ZKD_0_4_0
+    tests/system/run deployment/compose.py --zkd target/release/zkd --only upgrade --previous ZKD_0_6_0
 
 Builds the images, loads them into Podman, and runs Compose files in the style of the documentation of the official image, of
 Bitnami's and of Confluent's. Needs Linux and root. It has a network of its own, and pulls nothing.
@@ -14,7 +14,7 @@ Bitnami's and of Confluent's. Needs Linux and root. It has a network of its own,
     losses      the step that accepts a loss works in a container that exits at once
     logins      no demand for a login and no server ID is dropped
     scripts     the images' scripts, called by a shell; users; orphans
-    upgrade     from the image of 0.4.0; only with --previous, and needs git's history
+    upgrade     from the image of 0.6.0; only with --previous, and needs git's history
 """
 import io
 import os
@@ -36,7 +36,7 @@ from support.servers import Apache39
 from support.waiting import wait_until
 
 PORT = 2181
-RELEASE_0_4_0 = "307e815"
+RELEASE_0_6_0 = "f91965e"
 ZNODES = ["topic%d" % number for number in range(20)]
 JAAS = """Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_app="secret"; };
 Client { org.apache.zookeeper.server.auth.DigestLoginModule required username="app" password="secret"; };
@@ -410,7 +410,7 @@ def check_scripts(podman):
 
 def check_upgrade(podman, previous):
     sources = podman.new_directory()
-    archive = subprocess.run(["git", "-C", ROOT, "archive", RELEASE_0_4_0], capture_output=True, check=True).stdout
+    archive = subprocess.run(["git", "-C", ROOT, "archive", RELEASE_0_6_0], capture_output=True, check=True).stdout
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
         files.extractall(sources)
     run("env", "SOURCE_DATE_EPOCH=1", sources / "scripts/build-image", "--binary", podman.stripped(previous), "--variant", "shell",
@@ -423,11 +423,11 @@ def check_upgrade(podman, previous):
                 project.down()
                 for service in project.content["services"].values():
                     service["image"] = podman.image(variant)
-                    # 0.4.0 has given Bitnami's volumes to its own user.
+                    # The default image has given Bitnami's volumes to its own user.
                     service.update({"user": "1000:0"} if variant == "bitnami" else {})
                 for container in start_ensemble(project):
                     expect_znodes(container.address)
-    # Places where 0.4.0 put data, and the images that it replaced do not.
+    # Places where the default image puts data, and the images that it replaced do not.
     for env, paths in (({**CONFLUENT.env, "ZOOKEEPER_DATA_DIR": "/data", "ZOOKEEPER_DATA_LOG_DIR": "/datalog"}, OFFICIAL.volumes),
                        (CONFLUENT.env, ["/var/lib/zookeeper"]), ({**OPEN, **CONFLUENT.env}, BITNAMI.volumes),
                        ({**OPEN, "ZOO_DATA_DIR": "/zk"}, ["/zk"])):
@@ -440,12 +440,12 @@ def check_upgrade(podman, previous):
             expect_znodes(container.address)
         with podman.run(podman.image("bitnami" if env.keys() & OPEN else "confluent"), env, volumes) as container:
             container.expect_refusal("change its owner" if paths == BITNAMI.volumes else paths[0])
-    return "the default image and the tags serve what the image of 0.4.0 wrote, or say where it is"
+    return "the default image and the tags serve what the image of 0.6.0 wrote, or say where it is"
 
 
 def main():
     parser = argument_parser(__doc__, with_parts=True)
-    parser.add_argument("--previous", type=Path, metavar="PATH", help="the binary of 0.4.0")
+    parser.add_argument("--previous", type=Path, metavar="PATH", help="the binary of 0.6.0")
     parser.add_argument("--if-possible", action="store_true", help="if this host cannot run containers, say why, and pass")
     args = parser.parse_args()
     enter_own_host()

@@ -1,8 +1,8 @@
-"""Do members of an earlier release and of this one agree about their settings?
+"""Do members of 0.6.0 and of this release agree about their settings?
 
     tests/system/run mixed/compared_settings.py --zkd target/release/zkd --earlier PATH
 
-The third member runs the earlier release, which must be 0.3.0 or later. The commands of both releases must report no difference, and
+The third member runs zkd 0.6.0. The commands of both releases must report no difference, and
 the earlier member must understand what this release stores. Takes about 10 seconds.
 """
 import subprocess
@@ -26,7 +26,7 @@ SETTINGS = {
 
 def main() -> int:
     parser = argument_parser(__doc__)
-    parser.add_argument("--earlier", required=True, help="the binary of an earlier release")
+    parser.add_argument("--earlier", required=True, help="the binary of zkd 0.6.0")
     args = parser.parse_args()
     ensemble = Ensemble([zkd(args.zkd), zkd(args.zkd), zkd(args.earlier)], 3, SETTINGS)
     for sid in 1, 2, 3:

@@ -11,10 +11,10 @@ write for each server that was replaced. Takes about a minute.
 
 The followers are replaced first and the leader last; --leader-first begins with the leader. --baseline first
 restarts an ensemble of Apache servers in the same order, to have times to compare with. --earlier tests a rolling
-upgrade from an earlier zkd binary instead, and --restart a rolling restart of this one.
+upgrade from zkd 0.6.0 and its rollback instead, and --restart a rolling restart of this binary.
 
-With --distance or --tls, each server has a host of its own. Earlier releases of zkd may elect nobody at a distance, so their
-distance begins only after their first election. A zkd server must join its leader without leaving it again and again.
+With --distance or --tls, each server has a host of its own. A zkd server must join its leader without leaving it again and
+again.
 """
 import argparse
 import contextlib
@@ -91,17 +91,14 @@ def running_ensemble(kind: Callable, args: argparse.Namespace) -> Iterator[Ensem
         with ReplaceableEnsemble(kind, SIZE, SETTINGS) as ensemble:
             yield ensemble
         return
-    distance = args.distance or Distance()
     ensemble = ReplaceableRemoteEnsemble(kind, SIZE, SETTINGS)
-    with tempfile.TemporaryDirectory(prefix="zk-test-") as directory, long_lines(SIZE, Distance() if args.earlier else distance) as lines:
+    with tempfile.TemporaryDirectory(prefix="zk-test-") as directory, long_lines(SIZE, args.distance or Distance()):
         if args.tls:
             certificates = MemberCertificates(Authority(directory))
             for member in ensemble:
                 # In FIPS mode, Apache makes no reverse lookup, and so requires IP addresses in the certificates.
                 member.server.extra |= {"sslQuorum": "true", "fips-mode": "false", **certificates.settings(member.number)}
         with ensemble:
-            ensemble.wait_for_roles()
-            lines.set_distance(distance)
             yield ensemble
 
 
@@ -258,7 +255,7 @@ def migrate(title, kinds, first_kind, args, curator_command):
 def main():
     parser = argument_parser(__doc__)
     parser.add_argument("--apache", choices=("apache38", "apache39", "apache310"), default="apache38", help="the version to migrate from")
-    parser.add_argument("--earlier", metavar="PATH", help="upgrade from this zkd binary instead of from Apache, and not back")
+    parser.add_argument("--earlier", metavar="PATH", help="start with this binary of zkd 0.6.0 instead of Apache")
     parser.add_argument("--leader-first", action="store_true", help="replace the leader first instead of last")
     parser.add_argument("--baseline", action="store_true", help="first restart Apache servers in the same order")
     parser.add_argument("--rounds", type=int, default=1, help="how often to go to zkd and back (default 1)")
@@ -274,8 +271,9 @@ def main():
     with tempfile.TemporaryDirectory(prefix="zk-curator-") as directory:
         command = compile_java(directory, "Load")
         if args.earlier or args.restart:
-            title = "upgrade" if args.earlier else "rolling restart"
-            _, lost, _ = migrate(title, [zkd(args.zkd)], zkd(args.earlier or args.zkd), args, command)
+            new, first = zkd(args.zkd), zkd(args.earlier or args.zkd)
+            title, kinds = ("upgrade and rollback", [new, first] * args.rounds) if args.earlier else ("rolling restart", [new])
+            _, lost, _ = migrate(title, kinds, first, args, command)
             assert lost == 0, "%d sessions were lost" % lost
             return 0
         lost_by_apache = 0

@@ -1,8 +1,8 @@
-"""Do Apache and earlier releases keep the shared settings, and keep applications away from them?
+"""Does Apache keep the shared settings, and keep applications away from them?
 
-    tests/system/run mixed/shared_settings.py --zkd target/release/zkd [--earlier PATH]
+    tests/system/run mixed/shared_settings.py --zkd target/release/zkd
 
-The third member is Apache 3.9, or the earlier release. It gets the settings as a follower, loads them from its files, and then leads.
+The third member is Apache 3.9. It gets the settings as a follower, loads them from its files, and then leads.
 Takes about 25 seconds.
 """
 import base64
@@ -67,10 +67,8 @@ def check_host_socket(port: int) -> None:
 
 
 def main() -> int:
-    parser = argument_parser(__doc__)
-    parser.add_argument("--earlier", help="the binary of an earlier release")
-    args = parser.parse_args()
-    kinds = [zkd(args.zkd), zkd(args.zkd), zkd(args.earlier) if args.earlier else apache39]
+    args = argument_parser(__doc__).parse_args()
+    kinds = [zkd(args.zkd), zkd(args.zkd), apache39]
     ensemble = Ensemble(kinds, 3, {"tickTime": "500", "sharedSettings": "true", "DigestAuthenticationProvider.superDigest": SUPER})
     ensemble[1].server.extra = {**ensemble[1].server.extra, "admin.enableServer": "true", "admin.serverPort": str(reserve_port())}
     with ensemble:

@@ -1,9 +1,9 @@
 """Does an ensemble go on while a rolling restart has given one member another setting?
 
-    tests/system/run mixed/unequal_settings.py --zkd target/release/zkd [--earlier PATH]
+    tests/system/run mixed/unequal_settings.py --zkd target/release/zkd
 
 One member has a higher jute.maxbuffer, as the leader and as a follower, and its client sends a write that the others would
-refuse. The others are this zkd, Apache, and with --earlier a zkd up to 0.5.0. Only this zkd can carry such a write. The others
+refuse. The others are zkd or Apache. Only zkd can carry such a write. Apache servers
 stop following a leader that has logged it. That leader must name the setting, and the ensemble must go on once it is raised.
 Then a leader lacks extendedTypesEnabled, and another one lacks reconfigEnabled.
 """
@@ -131,13 +131,9 @@ def leader_lacks_reconfig(binary: str) -> str:
 
 
 def main() -> int:
-    parser = argument_parser(__doc__)
-    parser.add_argument("--earlier", metavar="PATH", help="also test beside this binary of zkd 0.5.0 or earlier")
-    args = parser.parse_args()
+    args = argument_parser(__doc__).parse_args()
     own = zkd(args.zkd)
     others = {"zkd": own, "Apache": apache39}
-    if args.earlier:
-        others["an earlier release"] = zkd(args.earlier)
     for name, other in others.items():
         outcome = leader_has_higher_limit_than_zkd(own) if other is own else leader_has_higher_limit_than_others(own, other)
         print(f"a higher limit at the leader, beside {name}: {outcome}")
