@@ -8,7 +8,7 @@ import time
 
 from support.waiting import wait_until
 
-FILL = ("--connections", "8", "--depth", "64", "--timeout-ms", "600000")
+FILL = ("--connections", "8", "--depth", "64", "--session-timeout", "10m")
 FILL_SECONDS_MAX = 3600
 # Between two looks for a new snapshot, this many writes are sent. A larger tree takes more looks until one is due.
 WRITES_PER_LOOK = 20_000

@@ -78,7 +78,7 @@ def start_all(server, sessions, quiet, timeout_ms, first):
     spare = SPARE_SECONDS if sessions > FEW_SESSIONS else SPARE_SECONDS_FEW
     return [server.start_bench([
         "idle", "--connections", str(some), "--source", f"127.0.0.{2 + first + i}", "--opening", str(opening), "--seconds",
-        str(quiet + spare), "--timeout-ms", str(timeout_ms),
+        str(quiet + spare), "--session-timeout", f"{timeout_ms}ms",
     ]) for i, some in enumerate(share)]
 
 

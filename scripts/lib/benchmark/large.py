@@ -71,7 +71,7 @@ class LargeTree:
         self.rows = {step_of(row): row for row in rows}
         self.kind, self.znodes, self.column = kind, znodes, column or kind
         self.tree = ["--root", ROOT, "--znodes", str(znodes), "--size", str(self.options.size)]
-        self.sets = ["load", "--ops", "set", "--filled", *self.tree, "--timeout-ms", str(SESSION_MS), "--timeout", "10m"]
+        self.sets = ["load", "--ops", "set", "--filled", *self.tree, "--session-timeout", f"{SESSION_MS}ms", "--timeout", "10m"]
         self.server = self.make()
         self.last_path = ""
         self.empty_resident = self.empty_live = 0

@@ -74,7 +74,7 @@ def arguments(options, row):
     args = list(row.args)
     connections = int(value_of(args, "--connections"))
     if connections > CONNECTIONS_PER_SOURCE:
-        args += ["--source", sources(connections), "--timeout-ms", str(SESSION_MS)]
+        args += ["--source", sources(connections), "--session-timeout", f"{SESSION_MS}ms"]
     if row.count:
         count = max(connections, int(row.count * min(1, options.seconds / SECONDS)))
         args += ["--count", str(count), "--warmup", "0"]

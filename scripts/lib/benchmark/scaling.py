@@ -83,7 +83,7 @@ class Point:
 def connections(point, server, count):
     count = min(count, point.options.per_process)
     many = ["--source", sources(count)] if count > CONNECTIONS_PER_SOURCE else []
-    report, common = {}, ["--connections", str(count), "--timeout-ms", str(SESSION_MS), *many]
+    report, common = {}, ["--connections", str(count), "--session-timeout", f"{SESSION_MS}ms", *many]
     if count >= CONNECTIONS_FOR_MEMORY:
         report["bytes_per_item"] = point.run(server, ["idle", "--seconds", "0.5", *common])["server_bytes_per_session"]
     return report | point.gets_and_sets(server, *common)
@@ -111,7 +111,7 @@ def watches(point, server, count):
     watchers = min(WATCHERS, count // 100) if count <= WATCHERS * WATCHED_MAX else count // WATCHED_MAX
     seconds = min(point.options.seconds, SECONDS_MAX)
     args = ["watch", "--connections", str(watchers), "--znodes", str(count // watchers), "--size", "100", "--depth", "64",
-            "--hold", str(seconds + point.options.warmup + 4), "--timeout-ms", str(SESSION_MS)]
+            "--hold", str(seconds + point.options.warmup + 4), "--session-timeout", f"{SESSION_MS}ms"]
     watch = server.start_holding(args)
     point.bench.warm(server, ("load", "--root", "/warm"))
     set_cpu_us = point.load(server, "set", *sets)

@@ -53,7 +53,7 @@ def wide(bench, row):
 def cycles(ensemble, row, share):
     """Repeats as often as the row says: all watchers register, one client writes, all watchers get an event."""
     znodes, count = int(value_of(row.args, "--znodes")), int(value_of(row.args, "--count"))
-    common = ["watch", "--znodes", str(znodes), "--depth", value_of(row.args, "--depth"), "--timeout-ms", str(SESSION_MS)]
+    common = ["watch", "--znodes", str(znodes), "--depth", value_of(row.args, "--depth"), "--session-timeout", f"{SESSION_MS}ms"]
     generators = []
     try:
         writer = ensemble.members[0].start_holding([*common, "--part", "write"])

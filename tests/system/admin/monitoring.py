@@ -96,7 +96,7 @@ def top_names_busy_paths_and_leaks(binary, ensemble):
         top = wait_until(lambda: busiest_is(binary, leader, "/hot"), "`zkd top` should name /hot as the busiest path", 60)
         assert top["connections"][0]["count"] >= len(forgotten), top["connections"]
         assert top["clients"][0]["requests"] > 100, top["clients"]
-        code, text = run(binary, "top", "--admin", "127.0.0.1:%d" % leader.admin_port)
+        code, text = run(binary, "top", "--server", "http://127.0.0.1:%d" % leader.admin_port)
         assert (code, "Busiest paths" in text, "/hot" in text) == (0, True, True), text
     finally:
         stopped.set()
@@ -106,7 +106,7 @@ def top_names_busy_paths_and_leaks(binary, ensemble):
 
 
 def busiest_is(binary, member, path):
-    top = json.loads(run(binary, "top", "--json", "--admin", "127.0.0.1:%d" % member.admin_port)[1])
+    top = json.loads(run(binary, "top", "--json", "--server", "http://127.0.0.1:%d" % member.admin_port)[1])
     return top if top["paths"] and top["paths"][0]["path"] == path else None
 
 
@@ -115,7 +115,7 @@ def probes_follow_the_quorum(binary, ensemble):
     others = [member for member in ensemble if member is not leader]
 
     def probe(kind):
-        return run(binary, "probe", kind, "--admin", "127.0.0.1:%d" % leader.admin_port)
+        return run(binary, "probe", kind, "--server", "http://127.0.0.1:%d" % leader.admin_port)
 
     assert [probe("live")[0], probe("ready")[0]] == [0, 0]
     for other in others:
