@@ -45,7 +45,7 @@ pub(super) enum LearnerStage {
 pub(super) struct LearnerHandler {
     pub(super) link: LinkId,
     pub(super) stage: LearnerStage,
-    /// What FOLLOWERINFO or OBSERVERINFO, and its later packets, have shown.
+    /// What FOLLOWERINFO or OBSERVERINFO has shown.
     pub(super) features: PeerFeatures,
     is_observer: bool,
     /// Whether it takes urgent packets, and has shown that it has got UPTODATE. They must not overtake that.
@@ -76,8 +76,6 @@ pub(super) struct LearnerHandler {
     missing_ack: Option<MissingAck>,
     /// The last round of PINGs that it has answered.
     pub(super) answered_round: u64,
-    /// The last txn that ends a session which it has reported as active. Only kept if it does not understand EXPIRING.
-    pub(super) last_expiry: Zxid,
     /// Whether it was sent the last UNHEARD of this epoch, which is empty.
     pub(super) knows_all_heard: bool,
     /// Since when it has served without falling silent or behind.
@@ -113,17 +111,13 @@ impl LearnerHandler {
         claimed.filter(|sid| self.proof.standing(*sid, membership) != Standing::OtherHost)
     }
 
-    /// Notes what a packet shows of its sender. Only a learner with leases sends these packets, and zkd 0.2.0 shows in no other way
-    /// that it has leases.
-    pub(super) fn note_features(&mut self, packet: &Packet) {
-        if let Packet::Heartbeat(_) | Packet::Cards(_) | Packet::DataLimits(_) = packet {
-            self.features = self.features.max(PeerFeatures::V0_2);
-        }
+    /// Notes whether a packet shows that its sender has got UPTODATE.
+    pub(super) fn note_packet(&mut self, packet: &Packet) {
         let shows_that_it_serves = match packet {
             Packet::Pong { sessions, .. } => !sessions.is_empty(),
             _ => matches!(packet, Packet::Heartbeat(_)),
         };
-        self.takes_urgent |= shows_that_it_serves && self.features.takes_urgent_packets();
+        self.takes_urgent |= shows_that_it_serves && self.features.is_zkd();
     }
 
     pub(super) const fn is_observer(&self) -> bool {
@@ -181,7 +175,7 @@ impl LearnerHandler {
 
     /// Sends UNLEASED, if it understands that.
     pub(super) fn send_unleased(&self, peer: &mut PeerState) {
-        if !self.features.tracks_unleased() {
+        if !self.features.is_zkd() {
             return;
         }
         let Some(list) = &peer.provenance.unleased else { return };
@@ -313,7 +307,7 @@ pub(super) fn too_new(info: LearnerInfo, peer: &PeerState) -> Option<String> {
 
 /// Sends CARDS or DATALIMITS to the learners that understand it.
 pub(super) fn send_cards(learners: &LearnerHandlers, outbox: &mut Outbox, packet: &Packet) {
-    for learner in learners.values().filter(|learner| learner.is_serving() && learner.features.has_cards()) {
+    for learner in learners.values().filter(|learner| learner.is_serving() && learner.features.is_zkd()) {
         outbox.send_to_learner(learner.link, packet);
     }
 }

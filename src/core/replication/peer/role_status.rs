@@ -73,7 +73,7 @@ pub struct RoleStatus {
     /// The ensemble that its data belongs to; `None` until a zkd server has led it.
     pub ensemble_id: Option<EnsembleId>,
     /// The last known card of each server, this one included. A card stays when its server is down or removed, and there may be
-    /// one of a server that is not a member yet. Apache servers and earlier releases have none.
+    /// one of a server that is not a member yet. Apache servers have none.
     pub cards: BTreeMap<Sid, MemberCard>,
     /// Why this member serves in no epoch, also in read-only mode. It is at most a second old.
     pub no_service: Option<String>,

@@ -141,9 +141,7 @@ impl<'a> Succession<'a> {
             Some(learner) if learner.is_observer() => "is connected as an observer, and only a voter can lead",
             Some(learner) if !learner.is_serving() => "is behind: it is still synchronising with the leader",
             Some(learner) if !is_heard(learner, peer, now) => "does not respond to the leader",
-            Some(learner) if !learner.features.has_cards() || peer.card(sid).is_none() => {
-                "runs an earlier release of zkd, which cannot take over"
-            }
+            Some(_) if peer.card(sid).is_none() => "is behind: it has only just joined",
             Some(_) if peer.is_draining(sid) => "is draining",
             Some(learner) if !keeps_up(learner, peer, now) => "is behind: it is slow to acknowledge writes",
             Some(_) if !self.is_quorum(OwnVote::Included, |learner| keeps_up(learner, peer, now)) => {

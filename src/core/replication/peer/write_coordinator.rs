@@ -466,7 +466,7 @@ impl WriteCoordinator {
             && tracked.needs_claim
         {
             tracked.needs_claim = false;
-            // Apache servers and earlier releases send no claims, so the leader makes one for them.
+            // Apache servers send no claims, so the leader makes one for them.
             if !is_claim(request) {
                 self.claim(peer, now, tree, session, Origin::NoClientRecorded)?;
             }
@@ -567,13 +567,6 @@ impl WriteCoordinator {
             let Some(next) = next else { return Ok(None) };
             if let Err(reason) = peer.check_voter_sizes(&next, tree.memory_bytes()) {
                 warn!(%reason, "refusing a reconfiguration: a new voter has too little memory");
-                return Ok(None);
-            }
-            if let Some(sid) = peer.member_that_cannot_apply(&next) {
-                warn!(
-                    server = sid.0,
-                    "refusing a reconfiguration: a member's release does not support IDs above 255; upgrade it first"
-                );
                 return Ok(None);
             }
             Ok(Some(next.text()))

@@ -69,7 +69,7 @@ const fn z(epoch: i32, counter: u32) -> Zxid {
 }
 
 const fn features(is_zkd: bool) -> PeerFeatures {
-    if is_zkd { PeerFeatures::OWN } else { PeerFeatures::Apache }
+    if is_zkd { PeerFeatures::Current } else { PeerFeatures::Apache }
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_leader_without_its_oldest_txns_in_memory() {
 #[test]
 fn with_force_snapshot_every_learner_gets_one() {
     let history = history(&txns(1, 1..=3));
-    assert_eq!(plan_sync(&history, z(1, 3), z(1, 3), PeerFeatures::OWN, true), SyncPlan::Snap);
+    assert_eq!(plan_sync(&history, z(1, 3), z(1, 3), PeerFeatures::Current, true), SyncPlan::Snap);
 }
 
 #[test]

@@ -122,13 +122,13 @@ pub struct Notification {
     /// The text of the configuration that is proposed to replace it. Otherwise the entry of the server that the vote names, if
     /// the active configuration lacks that voter. Only zkd sends this, after everything that Apache servers read.
     pub second_config: Option<Bytes>,
-    /// What the sender can do. A mark at the end shows 0.3.0 or later; earlier releases look like Apache.
+    /// What the sender can do. A mark at the end shows zkd.
     pub features: PeerFeatures,
     /// What the sender knows to be committed. Only 0.7.0 and later tell it, after that mark.
     pub committed: Option<CommittedHistory>,
 }
 
-/// Marks the notifications of zkd 0.3.0 and later. As a message of its own, it is a heartbeat on an election connection.
+/// Marks the notifications of zkd. As a message of its own, it is a heartbeat on an election connection.
 pub const ELECTION_HEARTBEAT: &[u8; 4] = b"hbt2";
 
 /// The version with a configuration.
@@ -180,7 +180,7 @@ impl Notification {
             Ok((rest, second_config)) => (rest, Some(second_config)),
             Err(_) => (input, None),
         };
-        let features = if input.starts_with(ELECTION_HEARTBEAT) { PeerFeatures::V0_3 } else { PeerFeatures::Apache };
+        let features = if input.starts_with(ELECTION_HEARTBEAT) { PeerFeatures::V0_6 } else { PeerFeatures::Apache };
         let committed = input.strip_prefix(ELECTION_HEARTBEAT).and_then(CommittedHistory::decode);
         Ok((input, Self { state, vote, version, config: Some(config), second_config, features, committed }))
     }
@@ -199,7 +199,7 @@ impl Notification {
             if let Some(second_config) = &self.second_config {
                 body.buffer(Some(second_config));
             }
-            if self.features.has_early_heartbeats() {
+            if self.features.is_zkd() {
                 body.extend_from_slice(ELECTION_HEARTBEAT);
                 if let Some(committed) = &self.committed {
                     committed.encode(&mut body);
@@ -329,7 +329,7 @@ mod tests {
         assert_eq!(Notification::decode(&bytes), Ok(today.clone()));
         let pending = Notification {
             second_config: Some(Bytes::from_static(b"version=7")),
-            features: PeerFeatures::V0_3,
+            features: PeerFeatures::V0_6,
             ..today.clone()
         };
         let both = encoded(&pending);

@@ -1,4 +1,4 @@
-//! Server ids in zkd's own packets. Releases up to 0.3.0 read an int, and are never members beside an id that does not fit into one.
+//! Server ids in zkd's own packets. An id is an int if it fits into one.
 
 use crate::wire::ids::Sid;
 use crate::wire::jute::{JuteWrite, int, long};

@@ -46,7 +46,7 @@
 //! N closes its election connection to M         M sees the end, N reports nothing: it is about to dial again
 //! N dials M                            a new election connection
 //! wait 3 s|ms · show N..               time passes · print the state of servers
-//! at N M.. priority 5 [draining]       these servers announce their cards; without one a server is like an earlier release
+//! at N M.. priority 5 [draining]       these servers announce their cards; without one a server cannot take over
 //! at N move leader [to M] · at N check move to M · at N close A · at N status      an operator asks N
 //! A connects to N [3000ms] [read-only] [unnoticed] [renumbered]      its old server is not told; its xids begin again
 //! A leaves · A falls silent · A ping   only this ping's response is printed, not those of the automatic ones

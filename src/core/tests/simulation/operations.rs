@@ -66,7 +66,7 @@ impl World {
     fn draw_change(&mut self, current: &Ensemble, live: &Liveness) -> Option<RunningChange> {
         let [old, new] = [(); 2].map(|()| self.random.usize(0..self.servers.len()));
         let joining = (!current.is_voter(sid(new))).then(|| server(new, ServerRole::Participant, 2000));
-        let change = MemberChange { leaving: Some(sid(old)).filter(|_| old != new && self.random.bool()), joining };
+        let change = MemberChange { leaving: (old != new && self.random.bool()).then_some(sid(old)), joining };
         change.check_members(current, &Config { standalone: false, ..Config::default() }).ok()?;
         change.check_quorum(current, live, false).ok()?;
         Some(RunningChange(ChangeSteps::new(change, false), current.clone()))

@@ -330,7 +330,8 @@ impl Plan {
         let is_plain = !has_oracle && !reconfigures && plan.new_lines.is_none() && plan.older_peers.is_none();
         plan.hangs_for_good = extra.u32(0..3) == 0 && is_plain && plan.has_slow_files;
         let has_backlog = extra.u32(0..12) < if plan.hangs_for_good { 6 } else { 1 };
-        plan.log_backlog = Some(extra.usize(300..2000)).filter(|_| has_backlog && !plan.slows_down);
+        let backlog = extra.usize(300..2000);
+        plan.log_backlog = (has_backlog && !plan.slows_down).then_some(backlog);
         if extra.u32(0..3) > 0 && is_plain && plan.weights.bit_rot == 0 {
             plan.add_apache_members(extra);
         }

@@ -127,8 +127,10 @@ impl World {
     /// The operator accepts the tree on each member that withholds it, once the members have had the time to compare their trees.
     pub(crate) fn accept_withheld_trees(&mut self) {
         let withholds = |world: &Self, node: usize| {
-            let reason =
-                world.servers[node].process.as_ref().and(world.invariants.role_status[node].no_service.clone());
+            let reason = world.servers[node]
+                .process
+                .as_ref()
+                .and_then(|_| world.invariants.role_status[node].no_service.clone());
             reason.filter(|reason| reason.contains("its tree has failed its digest check"))
         };
         let Some((node, refusal)) = (0..self.servers.len()).find_map(|node| Some((node, withholds(self, node)?)))

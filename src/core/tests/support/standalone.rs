@@ -326,7 +326,7 @@ pub(crate) fn get(path: &str, watch: bool) -> Vec<u8> {
 
 /// The error of a reply; for a multi, that of the part that has failed.
 pub(crate) fn error_of((_, error, record): Frame) -> ErrorCode {
-    let failed = record.chunks_exact(13).take_while(|result| result[..5] == [255, 255, 255, 255, 0]);
+    let failed = record.as_chunks::<13>().0.iter().take_while(|result| result[..5] == [255, 255, 255, 255, 0]);
     let mut codes = failed.map(|result| ErrorCode(i32::from_be_bytes(result[9..].try_into().expect("four bytes"))));
     codes.find(|code| *code != ErrorCode::OK).unwrap_or(error)
 }

@@ -325,7 +325,7 @@ impl Database {
         &self.metrics.overload
     }
 
-    /// Whether the current leader can prepare ClickHouse's additional writes. Apache servers and older zkd versions cannot.
+    /// Whether the current leader can prepare ClickHouse's additional writes. Apache servers cannot.
     #[must_use]
     pub const fn leader_knows_clickhouse(&self) -> bool {
         self.leader_knows_clickhouse

@@ -76,7 +76,7 @@ pub(super) struct Learner {
     early_bytes: usize,
     /// What this server has connected again to ask for, because it could not accept what the leader sent.
     asked: Option<RequestedSync>,
-    /// Whether the leader has told which voters have had data. Apache and earlier releases do not.
+    /// Whether the leader has told which voters have had data. Apache and 0.6.0 do not.
     knows_voters_with_data: bool,
 }
 
@@ -202,7 +202,7 @@ impl Learner {
 
     /// Whether this server serves, and can send its leader CARDS, DATALIMITS and MOVE.
     pub(super) fn can_send_cards(&self) -> bool {
-        self.serving().is_some() && self.features.has_cards()
+        self.serving().is_some() && self.features.is_zkd()
     }
 
     /// What this server waits for, once the leader has begun to send its history.
@@ -269,7 +269,7 @@ impl Learner {
             epoch: peer.epochs.accepted,
             sid: Some(peer.me().0),
             config_version: peer.members().version(),
-            features: PeerFeatures::OWN,
+            features: PeerFeatures::Current,
         }));
     }
 
@@ -415,7 +415,7 @@ impl Learner {
     /// UNLEASED: the members that may be serving without leases, as Apache servers do, each with the milliseconds for which it may go
     /// on. If this server becomes the leader, it expires no session of theirs before then (rule C7 of docs/internals/replication.md).
     fn take_unleased(&self, peer: &mut PeerState, now: Now, times: Vec<(Sid, u64)>) {
-        if !self.features.tracks_unleased() {
+        if !self.features.is_zkd_leader() {
             return;
         }
         let list = times.into_iter().map(|(sid, ms)| (sid, now.instant + Millis(ms))).collect();
@@ -443,17 +443,23 @@ impl Learner {
 
     /// LEADERINFO: the leader tells its epoch, and what it can do.
     fn leader_info(&mut self, peer: &mut PeerState, now: Now, epoch: LeaderEpoch, features: PeerFeatures) -> Outcome {
+        // This server would serve without leases, and that leader would not wait for it. A lock could then have two holders.
+        let is_too_old = self.dialling.target() == self.leader && epoch.history.is_some() && !features.is_zkd_leader();
+        if is_too_old {
+            let reason = "the leader runs zkd 0.3.0 or older, which this release cannot follow safely; upgrade all members to \
+                          0.6.0 first, or stop all servers for the upgrade";
+            return Err(Leave::avoiding(self.leader, peer.avoid_time(), reason));
+        }
         if peer.has_diverged_from(epoch.history.as_ref()) {
             return self.diverged(peer, epoch.leader_kind());
         }
         peer.begin_repair(now);
-        // zkd 0.2.0 and 0.3.0 send the same LEADERINFO, so the higher level from the leader's notification stays.
-        self.features = if features.has_leases() { self.features.max(features) } else { features };
-        if !features.tracks_unleased() {
+        self.features = features;
+        if !features.is_zkd_leader() {
             // This leader would not keep the list up to date.
             peer.provenance.unleased = None;
         }
-        peer.database.write().set_leader_knows_clickhouse(features.knows_clickhouse());
+        peer.database.write().set_leader_knows_clickhouse(features.is_zkd());
         peer.database.write().set_zkd_digests_after(features.is_zkd().then(|| epoch.zxid()));
         self.accept_epoch(peer, epoch)
     }
@@ -666,7 +672,7 @@ impl Learner {
         };
         let heartbeats = self.sync_heartbeats?;
         let goes_on = synchronisation.has_joined() || heartbeats.next_at < heartbeats.until;
-        if goes_on && self.features.has_early_heartbeats() { Some(heartbeats.next_at) } else { None }
+        if goes_on && self.features.is_zkd_leader() { Some(heartbeats.next_at) } else { None }
     }
 
     /// Until when the leader may be silent. While this server connects, [`Dialling`] has a limit of its own.
@@ -693,7 +699,7 @@ impl Learner {
             LearnerPhase::Serving(_) => None,
             // A long transfer that every hiccup restarts would never end.
             LearnerPhase::Synchronising(synchronisation) if synchronisation.is_by_snapshot => None,
-            _ if self.features.has_early_heartbeats() => Some(peer.join_timeout(peer.silence_max())),
+            _ if self.features.is_zkd_leader() => Some(peer.join_timeout(peer.silence_max())),
             LearnerPhase::AwaitingEpoch if self.is_successor && self.dialling.target() == self.leader => {
                 Some(peer.join_timeout(peer.silence_max()))
             }

@@ -148,7 +148,7 @@ impl Observers {
         }
         for packet in packets {
             let Some(learner) = self.learners.get_mut(&link) else { break };
-            learner.note_features(&packet);
+            learner.note_packet(&packet);
             match (learner.stage, packet) {
                 (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(peer, link, info),
                 (LearnerStage::EpochSent, Packet::AckEpoch { zxid, .. }) => {
@@ -200,14 +200,14 @@ impl Observers {
         learner.stage = LearnerStage::EpochSent;
         if let Some(sid) = sid
             && !info.features.has_leases()
-            && self.leader.tracks_unleased()
+            && self.leader.is_zkd()
         {
             // The leader does not see this observer, and has to delay the expiry of sessions for it (C7).
             peer.outbox.send_to_leader(&Packet::Unleased(vec![(sid, u64::MAX)]));
         }
         let epochs = if info.features.is_zkd() { Some(peer.provenance.record.epochs.clone()) } else { None };
         let configurations = vec![peer.membership().of_leader().clone()];
-        let features = self.leader.min(PeerFeatures::V0_2);
+        let features = self.leader.min(PeerFeatures::ObserverMaster);
         peer.outbox.send_to_learner(link, &Packet::LeaderInfo { zxid: self.epoch, features, epochs, configurations });
     }
 
@@ -280,8 +280,7 @@ impl Observers {
             Packet::Heartbeat(sent) if self.leader.has_leases() => {
                 self.heartbeats.push_back(PendingHeartbeat { link, arrived_at: now.instant, sent });
             }
-            Packet::LastWrites => peer.outbox.send_to_learner(link, &packet),
-            Packet::Cards(_) | Packet::Move(MoveMessage::Request(_)) if self.leader.has_cards() => {
+            Packet::Cards(_) | Packet::Move(MoveMessage::Request(_)) if self.leader.is_zkd() => {
                 peer.outbox.send_to_leader(&packet)
             }
             Packet::Pong { sessions, .. } => self.heard.extend(sessions),
@@ -304,7 +303,7 @@ impl Observers {
             op if op != OpCode::CLOSE_SESSION && self.has_moved(peer, request.session, Some(link)) => {
                 // The client may be there after all, if its other connection was an abandoned one that was read late. Then it
                 // has to reconnect, and of all errors only SessionMoved makes it do that.
-                if !self.leader.logs_moved_writes() {
+                if !self.leader.is_zkd() {
                     return self.close(
                         peer,
                         link,

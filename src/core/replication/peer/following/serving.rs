@@ -63,7 +63,7 @@ impl Serving {
             peer.config.metrics.lag.note(now.instant, now.instant, peer.heartbeat_interval());
         }
         peer.fit_data_limit_to_tree();
-        if leader.has_cards() {
+        if leader.is_zkd() {
             for packet in [peer.data_limits(), peer.known_cards()].iter().flatten() {
                 peer.outbox.send_to_leader(packet);
             }

@@ -126,14 +126,12 @@ impl Leader {
         sessions: &[(SessionId, SessionTimeout)],
     ) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        let Some(learner) = self.learners.get_mut(&link) else { return };
+        let Some(learner) = self.learners.get(&link) else { return };
         broadcast.coordinator.touch(now, sessions);
         for &(session, _) in sessions {
             let Some(&zxid) = broadcast.coordinator.expiring.get(&session) else { continue };
-            if learner.features.takes_notices() {
+            if learner.features.has_leases() {
                 peer.outbox.send_to_learner(link, &Packet::Expiring(zxid, session));
-            } else {
-                learner.last_expiry = learner.last_expiry.max(zxid);
             }
         }
         if learner.takes_urgent {
@@ -230,9 +228,7 @@ impl Leader {
 
     /// The last txn that has to be committed before a response is sent: an expiry, a claim, or the barrier of rule C7.
     fn awaited_txn(&self, lease: &PendingLease) -> Option<Zxid> {
-        let Packet::Revalidated { session, .. } = lease.response else {
-            return self.learners.get(&lease.link).map(|learner| learner.last_expiry);
-        };
+        let Packet::Revalidated { session, .. } = lease.response else { return None };
         let barrier = Some(self.unleased.barrier);
         let Some(coordinator) = self.coordinator() else { return barrier };
         let expiry = coordinator.expiring.get(&session).copied();

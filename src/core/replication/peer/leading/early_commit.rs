@@ -38,7 +38,7 @@ impl Leader {
             return;
         }
         for learner in self.learners.values() {
-            if !learner.is_serving() || !learner.features.takes_notices() {
+            if !learner.is_serving() || !learner.features.is_zkd() {
                 continue;
             }
             let Some(follower) = learner.follower() else { continue };

@@ -164,7 +164,7 @@ impl Leader {
         let epochs = if learner.features.is_zkd() { Some(epoch.history.clone()) } else { None };
         let configurations = peer.membership().configurations().cloned().collect();
         let leader_info =
-            Packet::LeaderInfo { zxid: epoch.zxid(), features: PeerFeatures::OWN, epochs, configurations };
+            Packet::LeaderInfo { zxid: epoch.zxid(), features: PeerFeatures::Current, epochs, configurations };
         peer.outbox.send_to_learner(link, &leader_info);
         learner.stage = LearnerStage::EpochSent;
     }
@@ -277,7 +277,7 @@ impl Leader {
     /// Notes it if a learner that has its own limit on txns has hung up before the epoch was established.
     pub(super) fn note_hang_up(&self, peer: &mut PeerState, learner: &LearnerHandler) {
         let is_synchronising = matches!(&self.phase, LeaderPhase::Establishment(epoch) if epoch.synchronises());
-        if is_synchronising && learner.is_forwarded_to() && !learner.features.carries_any_txn() {
+        if is_synchronising && learner.is_forwarded_to() && !learner.features.is_zkd() {
             peer.members.hung_up = learner.sid;
         }
     }

@@ -96,7 +96,7 @@ impl Leader {
         peer.detector.note_unheard(now, &unheard);
         let packet = Packet::Unheard(unheard);
         for learner in self.learners.values_mut() {
-            if !learner.is_serving() || !learner.features.takes_notices() {
+            if !learner.is_serving() || !learner.features.is_zkd() {
                 continue;
             }
             // The list only shrinks, so an empty one is sent only once.

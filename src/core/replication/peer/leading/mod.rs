@@ -344,7 +344,7 @@ impl Leader {
         }
         for packet in packets {
             let Some(learner) = self.learners.get_mut(&link) else { break };
-            learner.note_features(&packet);
+            learner.note_packet(&packet);
             match (learner.stage, packet) {
                 (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(peer, now, link, info)?,
                 (LearnerStage::EpochSent, Packet::AckEpoch { zxid, epoch }) => {
@@ -357,9 +357,7 @@ impl Leader {
                     self.ack(peer, now, link, zxid)?
                 }
                 (stage, packet) if stage >= LearnerStage::Synced => self.request(peer, now, link, packet)?,
-                (stage, Packet::Pong { .. })
-                    if stage > LearnerStage::EpochSent && learner.features.has_early_heartbeats() =>
-                {
+                (stage, Packet::Pong { .. }) if stage > LearnerStage::EpochSent && learner.features.is_zkd() => {
                     self.snapshot_progress(peer, now, link);
                 }
                 (_, packet) => {
@@ -388,7 +386,6 @@ impl Leader {
             Packet::Request(_) if peer.stopping || !self.takes_writes() => {}
             Packet::Request(request) => self.forwarded_request(peer, now, link, &request)?,
             Packet::Heartbeat(_) => self.send_confirmed(peer, link, packet),
-            Packet::LastWrites => peer.outbox.send_to_learner(link, &packet),
             Packet::DataLimits(limits) => self.share_data_limits(peer, link, &limits),
             Packet::Unleased(observers) => self.note_relayed(peer, now, &observers),
             Packet::Cards(cards) => self.share_cards(peer, link, &cards),
@@ -629,7 +626,7 @@ impl Leader {
             }
             // A learner with a duplicate `myid` is not admitted yet, so its handler does not know its features.
             let features = self.duplicates.get(link).map_or(learner.features, |duplicate| duplicate.info.features);
-            if !learner.is_forwarded_to() && features.has_early_heartbeats() {
+            if !learner.is_forwarded_to() && features.is_zkd() {
                 peer.outbox.send_to_learner(*link, &Packet::Ping(Zxid::ZERO));
             }
         }

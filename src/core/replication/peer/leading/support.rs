@@ -11,7 +11,7 @@ use crate::replication::zab::{Election, HistoryState, Packet, Support};
 use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::{LinkId, Sid, Zxid};
 
-/// How long a yielding leader waits for its learners to leave. Learners that run earlier releases do not leave by themselves.
+/// How long a yielding leader waits for its learners to leave. Apache's do not leave by themselves.
 const YIELD_TIMEOUT: Millis = Millis(500);
 
 /// A leader whose database no client has written to yields to a member with data.

@@ -99,10 +99,10 @@ impl Leader {
         for timed in [&mut unleased.inherited, &mut unleased.direct] {
             timed.retain(|_, until| *until > now.instant);
         }
-        // An older observer master does not say who learns from it.
-        let has_older_master = peer.quorum().observer_master_port.is_some()
-            && serving().any(|learner| !learner.is_observer() && !learner.features.tracks_unleased());
-        if has_older_master {
+        // Apache's observer master does not say who learns from it.
+        let has_apache_master = peer.quorum().observer_master_port.is_some()
+            && serving().any(|learner| !learner.is_observer() && !learner.features.is_zkd());
+        if has_apache_master {
             let members = peer.members();
             unleased.relayed.extend(members.servers().map(|(sid, _)| sid).filter(|sid| members.is_observer(*sid)));
         }

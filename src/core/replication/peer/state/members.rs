@@ -380,14 +380,6 @@ impl PeerState {
         }
     }
 
-    /// A present or future member whose release would stop following at these members.
-    pub(crate) fn member_that_cannot_apply(&self, next: &Ensemble) -> Option<Sid> {
-        let largest = next.servers().map(|(sid, _)| sid).max()?;
-        let is_member = |sid: Sid| self.members().server(sid).is_some() || next.server(sid).is_some();
-        let mut releases = self.members.releases.iter().filter(|(sid, _)| is_member(**sid));
-        releases.find(|(_, release)| !release.accepts_id(largest)).map(|(sid, _)| *sid)
-    }
-
     /// Whether `leader` may lead on when the members `next` are active: it has to be a voter, and to keep its addresses
     /// (zab.md 11).
     pub(crate) fn stays_leader(&self, leader: Sid, next: &Ensemble) -> bool {

@@ -188,7 +188,7 @@ impl Election {
     /// A server cannot be reached.
     pub fn unreachable(&mut self, sid: Sid) {
         self.context.unreachable.insert(sid);
-        let has_heartbeats = self.features_of(sid).has_early_heartbeats();
+        let has_heartbeats = self.features_of(sid).is_zkd();
         match &mut self.phase {
             Phase::Looking(search) => search.connection_changed(sid, false),
             Phase::Decided(decision) => decision.disconnected(sid, has_heartbeats),
@@ -359,7 +359,7 @@ impl Context {
             version: NOTIFICATION_VERSION,
             config,
             second_config,
-            features: PeerFeatures::OWN,
+            features: PeerFeatures::Current,
             committed: None,
         };
         self.outbox.extend(to.map(|sid| (sid, message.clone())));

@@ -10,9 +10,11 @@ use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
 use crate::wire::jute::{JuteError, JuteWrite, Parsed, boolean, buffer, fail, int, long, text, vector};
 use crate::wire::proto::OpCode;
 
-/// The protocol version of Apache servers since 3.4. A learner adds 1 from zkd 0.3.0 on, 2 from 0.4.0 on, and 3 from 0.6.0 on.
-/// Leaders of any kind accept higher versions.
+/// The protocol version of Apache servers since 3.4. Leaders of any kind accept higher versions.
 const PROTOCOL_VERSION: i32 = 0x1_0000;
+/// What a learner of zkd 0.6.0 sends instead.
+const PROTOCOL_VERSION_0_6: i32 = 0x1_0003;
+const PROTOCOL_VERSION_CURRENT: i32 = 0x1_0004;
 
 /// Ends a snapshot that is sent to a learner, as a jute string: the snapshot is complete (zab.md 4.1).
 pub const SNAPSHOT_SIGNATURE: &[u8; 14] = b"\0\0\0\x0aBenWasHere";
@@ -41,7 +43,6 @@ const HAND_OVER: i32 = 0x7a6b_6401;
 const REFUSE: i32 = 0x7a6b_6402;
 const DUPLICATE_MYID: i32 = 0x7a6b_6403;
 const HEARTBEAT: i32 = 0x7a6b_6404;
-const LAST_WRITES: i32 = 0x7a6b_6405;
 const DATA_LIMITS: i32 = 0x7a6b_6406;
 const CARDS: i32 = 0x7a6b_6407;
 const MOVE: i32 = 0x7a6b_6408;
@@ -133,12 +134,12 @@ pub enum Packet {
     LeaderInfo {
         /// The epoch, with counter 0.
         zxid: Zxid,
-        /// What the leader can do; 0.3.0 looks like 0.2.0. An observer master passes on no more than 0.2.0.
+        /// What the sender can do. A leader of zkd 0.2.0 or 0.3.0 looks like an observer master.
         features: PeerFeatures,
         /// The epochs of the leader's history, the new one included. Zkds send them to each other. Apache servers read four
         /// bytes and ignore the rest.
         epochs: Option<EpochHistory>,
-        /// The configurations of which the leader requires a quorum. Empty from Apache servers and from zkd 0.1.0.
+        /// The configurations of which the leader requires a quorum. Empty from Apache servers.
         configurations: Vec<Ensemble>,
     },
     /// Between zkd servers: a member has txns up to this one in a history that has diverged from the leader's. A learner sends
@@ -165,7 +166,7 @@ pub enum Packet {
     HandOver {
         /// Follow this server, or lead if it is you.
         successor: Sid,
-        /// Whether the old leader follows it too, instead of stopping. Earlier releases do not read this.
+        /// Whether the old leader follows it too, instead of stopping.
         stays: bool,
     },
     /// Leader to zkd learner: another server with the same `myid` follows.
@@ -173,9 +174,6 @@ pub enum Packet {
     /// Between zkd servers. A learner sends the time on its clock, ms, after it has reported its sessions. The leader sends it
     /// back once a quorum has confirmed that it still leads.
     Heartbeat(u64),
-    /// After a snapshot, a learner of 0.2.0 asks for the last writes of its sessions. The empty response makes it close their
-    /// connections.
-    LastWrites,
     /// Between zkd servers: for each server, the size of the tree that it can hold, bytes. A leader sends it only to learners that
     /// have sent it.
     DataLimits(Vec<(Sid, u64)>),
@@ -378,16 +376,14 @@ impl Packet {
                 let mut data = PROTOCOL_VERSION.to_be_bytes().to_vec();
                 if let Some(epochs) = epochs {
                     epochs.encode(&mut data);
-                    if features.knows_clickhouse() {
+                    if features.is_zkd() {
                         data.extend_from_slice(CLICKHOUSE_MARK);
                         data.length(configurations.len());
                         for members in configurations {
                             data.ustring(&members.text());
                         }
-                        if features.has_leases() {
-                            data.extend_from_slice(HEARTBEAT_MARK);
-                        }
-                        if features.tracks_unleased() {
+                        data.extend_from_slice(HEARTBEAT_MARK);
+                        if features.is_zkd_leader() {
                             data.extend_from_slice(UNLEASED_MARK);
                         }
                         epochs.encode_before_forks(&mut data);
@@ -419,7 +415,6 @@ impl Packet {
                 let data: Vec<u8> = sessions.iter().flat_map(|session| session.0.to_be_bytes()).collect();
                 put(out, ENDED, Zxid(-1), Some(&data));
             }
-            Self::LastWrites => put(out, LAST_WRITES, Zxid(-1), Some(&[])),
             Self::DataLimits(limits) => put_members(out, DATA_LIMITS, limits),
             Self::Unleased(members) => put_members(out, UNLEASED, members),
             Self::HadData(voters) => {
@@ -599,7 +594,6 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
             let sessions = pairs(data, |rest| Ok((rest, ())))?;
             Packet::Ended(sessions.into_iter().map(|(session, ())| session).collect())
         }
-        (LAST_WRITES, _) => Packet::LastWrites,
         (DATA_LIMITS, _) => Packet::DataLimits(members(data)?),
         (UNLEASED, _) => Packet::Unleased(members(data)?),
         (HAD_DATA, _) => {
@@ -619,7 +613,7 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
     })
 }
 
-/// Decodes LEADERINFO. Each release has appended to it, so the point at which the data end tells what the leader can do.
+/// Decodes LEADERINFO. The point at which the data end tells what the sender can do.
 fn leader_info(zxid: Zxid, data: &[u8]) -> Result<Packet, nom::Err<JuteError>> {
     let like_apache = |epochs: Option<EpochHistory>| Packet::LeaderInfo {
         zxid,
@@ -632,11 +626,11 @@ fn leader_info(zxid: Zxid, data: &[u8]) -> Result<Packet, nom::Err<JuteError>> {
     let Some(rest) = rest.strip_prefix(CLICKHOUSE_MARK) else { return Ok(like_apache(Some(epochs))) };
     let (marks, configurations) = configurations(rest).unwrap_or_default();
     let features = if marks.starts_with(&[*HEARTBEAT_MARK, *UNLEASED_MARK].concat()) {
-        PeerFeatures::V0_4
+        PeerFeatures::V0_6
     } else if marks.starts_with(HEARTBEAT_MARK) {
-        PeerFeatures::V0_2
+        PeerFeatures::ObserverMaster
     } else {
-        PeerFeatures::V0_1Second
+        PeerFeatures::Apache
     };
     let rest = marks.strip_prefix(HEARTBEAT_MARK).unwrap_or(marks);
     let rest = rest.strip_prefix(UNLEASED_MARK).unwrap_or(rest);
@@ -682,16 +676,11 @@ fn info(kind: i32, zxid: Zxid, data: &[u8]) -> Result<LearnerInfo, nom::Err<Jute
         // Only servers before 3.4 use the older handshake, and nobody runs them any more.
         return fail(JuteError::Value(protocol)).map(|(_, never)| never);
     }
-    let features = if rest == ZKD_MARK {
-        match protocol - PROTOCOL_VERSION {
-            0 => PeerFeatures::V0_1First,
-            1 => PeerFeatures::V0_3,
-            2 => PeerFeatures::V0_4,
-            3 => PeerFeatures::V0_6,
-            _ => PeerFeatures::V0_7,
-        }
-    } else {
-        PeerFeatures::Apache
+    let features = match (rest == ZKD_MARK, protocol) {
+        (true, PROTOCOL_VERSION_CURRENT..) => PeerFeatures::Current,
+        (true, PROTOCOL_VERSION_0_6) => PeerFeatures::V0_6,
+        // An older zkd learner is sent none of zkd's additions, and then behaves as it does with an Apache leader.
+        _ => PeerFeatures::Apache,
     };
     Ok(LearnerInfo { observer: kind == OBSERVER_INFO, epoch: zxid.epoch(), sid, config_version, features })
 }
@@ -701,12 +690,11 @@ fn put_info(info: &LearnerInfo, out: &mut impl BufMut) {
     let mut data = Vec::with_capacity(24);
     if let Some(sid) = info.sid {
         data.long(sid);
-        let features = info.features;
-        let added_versions = i32::from(features.has_early_heartbeats())
-            + i32::from(features.tracks_unleased())
-            + i32::from(features.takes_urgent_packets())
-            + i32::from(features.knows_generated_secret());
-        data.int(PROTOCOL_VERSION + added_versions);
+        data.int(match info.features {
+            PeerFeatures::Apache | PeerFeatures::ObserverMaster => PROTOCOL_VERSION,
+            PeerFeatures::V0_6 => PROTOCOL_VERSION_0_6,
+            PeerFeatures::Current => PROTOCOL_VERSION_CURRENT,
+        });
         data.long(info.config_version);
         if info.features.is_zkd() {
             data.extend_from_slice(ZKD_MARK);

@@ -51,9 +51,7 @@ fn leader_and_learner_read_ping_and_revalidate_differently() {
 
 #[test]
 fn packets_between_zkd_servers_are_the_same_in_both_directions() {
-    for (length, packet) in
-        [(28, Packet::Heartbeat(77)), (20, Packet::LastWrites), (36, Packet::DataLimits(vec![(Sid(3), u64::MAX)]))]
-    {
+    for (length, packet) in [(28, Packet::Heartbeat(77)), (36, Packet::DataLimits(vec![(Sid(3), u64::MAX)]))] {
         for reader in [Recipient::Leader, Recipient::Learner] {
             assert_eq!(Packet::decode(&packet.to_bytes(), reader, MAX), Ok(Some((length, packet.clone()))));
         }
@@ -80,20 +78,23 @@ fn leader_info_has_additions_for_zkd_learners() {
     let joint = vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2")];
     let info = |epochs, features, configurations| Packet::LeaderInfo { zxid, features, epochs, configurations };
     let with = |features| info(epochs.clone(), features, joint.clone());
-    for info in [info(epochs.clone(), PeerFeatures::Apache, vec![]), with(PeerFeatures::V0_2), with(PeerFeatures::V0_4)]
-    {
+    for info in [
+        info(epochs.clone(), PeerFeatures::Apache, vec![]),
+        with(PeerFeatures::ObserverMaster),
+        with(PeerFeatures::V0_6),
+    ] {
         assert_eq!(decode(&info.to_bytes()), Ok(Some(info)));
     }
     let mut of_earlier_release = Vec::new();
     put(&mut of_earlier_release, LEADER_INFO, zxid, Some(b"\0\x01\0\0\0\0\0\0chk1"));
-    assert_eq!(decode(&of_earlier_release.into()), Ok(Some(info(epochs, PeerFeatures::V0_1Second, vec![]))));
-    let to_apache = info(None, PeerFeatures::OWN, joint);
+    assert_eq!(decode(&of_earlier_release.into()), Ok(Some(info(epochs, PeerFeatures::Apache, vec![]))));
+    let to_apache = info(None, PeerFeatures::Current, joint);
     assert_eq!(to_apache.to_bytes().len(), 24, "an Apache server gets the four bytes that it knows");
 }
 
 #[test]
 fn learner_info_tells_the_release() {
-    use PeerFeatures::{Apache, V0_1First, V0_3, V0_4, V0_6, V0_7};
+    use PeerFeatures::{Apache, Current, V0_6};
     let decode = |version: &[u8], mark: &[u8]| {
         let mut bytes = Vec::new();
         put(&mut bytes, FOLLOWER_INFO, Zxid::ZERO, Some(&[&[0; 8], version, &[0; 8], mark].concat()));
@@ -106,9 +107,9 @@ fn learner_info_tells_the_release() {
     assert_eq!(decode(&[0, 1, 0, 0], b""), (Apache, true));
     assert_eq!(
         [0, 1, 2, 3, 4].map(|last| decode(&[0, 1, 0, last], b"zkd1")),
-        [(V0_1First, true), (V0_3, true), (V0_4, true), (V0_6, true), (V0_7, true)]
+        [(Apache, false), (Apache, false), (Apache, false), (V0_6, true), (Current, true)]
     );
-    assert_eq!([decode(&[0, 1, 0, 9], b"").0, decode(&[0, 1, 0, 9], b"zkd1").0], [Apache, V0_7], "later releases");
+    assert_eq!([decode(&[0, 1, 0, 9], b"").0, decode(&[0, 1, 0, 9], b"zkd1").0], [Apache, Current], "later releases");
 }
 
 #[test]

@@ -237,7 +237,7 @@ impl ElectionLink {
 
     /// A message has arrived on the present connection: a notification, or else a heartbeat.
     pub fn heard(&mut self, now: Instant, notification: Option<&Notification>) {
-        self.heartbeats.heard(notification.is_none_or(|notification| notification.features.has_early_heartbeats()));
+        self.heartbeats.heard(notification.is_none_or(|notification| notification.features.is_zkd()));
         if let Some(connection) = &mut self.connection {
             connection.heard_at = Some(now);
         }
