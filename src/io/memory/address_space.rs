@@ -17,7 +17,7 @@ const PROGRAM_BYTES: u64 = 64 * MIB;
 const SPARE_FRACTION: u64 = 16;
 /// mimalloc makes no smaller arena.
 const ARENA_BYTES_MIN: u64 = 64 * MIB;
-/// What a thread holds in partly used pages if znodes have many sizes: mimalloc has pages of 4 MiB for each class of large blocks.
+/// What a thread holds in partly used pages if znodes have many sizes: mimalloc has pages for each size.
 const THREAD_PAGES_BYTES: u64 = 32 * MIB;
 /// The threads that allocate large blocks: the event loop, the loader and the log thread. The budget counts those for clients.
 const DATA_THREADS: u64 = 3;
@@ -56,7 +56,5 @@ pub(crate) fn usable_bytes() -> Option<u64> {
 }
 
 fn mapped_bytes() -> Option<u64> {
-    let sizes = crate::platform::read_kernel_file("/proc/self/statm").ok()?;
-    let pages: u64 = sizes.split(' ').next()?.parse().ok()?;
-    pages.checked_mul(rustix::param::page_size() as u64)
+    Some(crate::platform::process_stat("self").ok()?.vsize)
 }

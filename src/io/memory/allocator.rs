@@ -16,11 +16,15 @@ const PURGE_DELAY: c_int = 15;
 const DEFAULT_DELAY_MS: c_long = 1000;
 /// With little memory, a server cannot afford to keep what a second of large writes has freed.
 const SHORT_DELAY_MS: c_long = 10;
+/// mimalloc's `mi_option_arena_purge_mult`: the factor on that delay.
+const PURGE_DELAY_FACTOR: c_int = 24;
+/// mimalloc's `mi_option_arena_purge_min_size`, in KiB. On a host with huge pages it would return only whole free ranges of 2 MiB.
+const PURGE_KIB_MIN: c_int = 44;
 /// mimalloc's `mi_option_arena_reserve`, in KiB: how much address space it reserves at once.
 const ARENA_RESERVE: c_int = 23;
 /// The default of that option.
 pub(crate) const DEFAULT_ARENA_BYTES: u64 = 1 << 30;
-/// mimalloc keeps larger blocks in pages of 4 MiB. Each thread has such pages for a dozen sizes, and one block in use pins a page.
+/// mimalloc gives each larger block a page of its own, and keeps that for a while after the block is freed.
 const MEDIUM_BYTES_MAX: usize = 80 << 10;
 
 /// Whether the C library maps large blocks instead of mimalloc ([`ThreadPlan::maps_large_blocks`]). It never becomes false again.
@@ -153,8 +157,15 @@ pub(crate) fn share_one_malloc_arena() {
     }
 }
 
+/// Makes the allocator return any free range after the delay. A server uses no huge pages, which smaller ranges would split.
+pub(super) fn return_small_ranges() {
+    mi_option_set(PURGE_KIB_MIN, 1);
+    mi_option_set(PURGE_DELAY_FACTOR, 1);
+}
+
 /// Makes the allocator return free memory soon if the server has little, unless `MIMALLOC_PURGE_DELAY` has set another delay.
 pub fn fit_allocator_to(host: &HostResources, threads: ThreadPlan) {
+    return_small_ranges();
     if host.has_little_memory() && mi_option_get(PURGE_DELAY) == DEFAULT_DELAY_MS {
         mi_option_set(PURGE_DELAY, SHORT_DELAY_MS);
     }
@@ -177,9 +188,6 @@ pub fn return_free_memory() {
     // SAFETY: a spare block is from `System`, with the layout that it is kept with.
     SPARE.take_unused(|block, layout| unsafe { System.dealloc(block, layout) });
     free_pages::request();
-    if !MAPS_LARGE_BLOCKS.load(Relaxed) {
-        free_pages::free_abandoned();
-    }
     free_pages::free_if_requested();
 }
 

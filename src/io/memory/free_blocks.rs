@@ -1,6 +1,6 @@
 //! Returns the free blocks of partly used pages to the system.
 //!
-//! mimalloc returns only whole pages, so one long-lived buffer keeps up to 4 MiB of freed neighbours in memory. This module allocates
+//! mimalloc returns only whole pages, so one long-lived buffer keeps up to 512 KiB of freed neighbours in memory. This module allocates
 //! those neighbours, discards their content, and frees them again. It changes only blocks that it owns: if it is wrong about mimalloc's
 //! pages, it merely gains nothing.
 
@@ -13,12 +13,10 @@ use std::sync::LazyLock;
 use rustix::param::page_size;
 
 /// A smaller block hardly contains a page of the system. A larger one has a page of the allocator to itself.
-const BLOCK_BYTES: RangeInclusive<usize> = 12 << 10..=512 << 10;
-/// mimalloc has 23 sizes in that range.
-const SIZES_MAX: usize = 32;
-const PAGE_BYTES_MAX: usize = 4 << 20;
-/// The sizes with such pages.
-const LARGE_KIB: [usize; 11] = [96, 112, 128, 160, 192, 224, 256, 320, 384, 448, 512];
+const BLOCK_BYTES: RangeInclusive<usize> = 12 << 10..=80 << 10;
+/// mimalloc has 12 sizes in that range.
+const SIZES_MAX: usize = 16;
+const PAGE_BYTES_MAX: usize = 512 << 10;
 /// About this much is examined for each size, and discarded in one call, because the thread's clients wait meanwhile.
 const WORK_BYTES: usize = 8 << 20;
 const GAIN_BYTES_MIN: usize = 128 << 10;
@@ -149,23 +147,6 @@ pub(super) fn discard_own() {
     }
 }
 
-/// Discards the free blocks in large pages that no thread owns, for another size in each round.
-///
-/// A thread abandons such a page when it is full. The next one that needs a page of that size adopts it, or else gets a new one.
-pub(super) fn discard_abandoned(round: usize) {
-    let mut held = HeldBlocks::new(LARGE_KIB[round % LARGE_KIB.len()] << 10);
-    while held.blocks.len() * held.bytes < 2 * WORK_BYTES {
-        let before = held.blocks.len();
-        held.take(1);
-        // The page is missing from the census if that block has filled it.
-        let page = census().into_iter().find(|class| class.block_bytes == held.bytes).unwrap_or_default();
-        held.take(page.free_blocks);
-        if page.used_blocks == 1 || held.blocks.len() == before {
-            break;
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -176,10 +157,11 @@ mod tests {
     fn freed_blocks_leave_the_memory_and_their_neighbours_keep_their_content() {
         // The kernel would fill the gaps again when it makes a huge page.
         crate::platform::disable_huge_pages().expect("allowed");
-        let (own, abandoned): (fn(), fn()) = (discard_own, || (0..LARGE_KIB.len()).for_each(discard_abandoned));
-        // The last blocks fill two pages.
+        crate::memory::allocator::return_small_ranges();
+        // Larger blocks need no help: their pages are empty.
+        let (own, collect): (fn(), fn()) = (discard_own, crate::memory::free_pages::free_now);
         for (bytes, count, discard) in
-            [(14 << 10, 33, own), (20 << 10, 22, own), (160 << 10, 22, own), (320 << 10, 24, abandoned)]
+            [(14 << 10, 33, own), (20 << 10, 22, own), (80 << 10, 5, own), (160 << 10, 22, collect)]
         {
             let blocks: Vec<_> = (0..count).map(|_| mi_malloc(bytes)).collect();
             let kept = [blocks[1], blocks[count / 2]];

@@ -1,6 +1,6 @@
 //! Returns the allocator's free memory to the system.
 //!
-//! mimalloc keeps pages of up to 4 MiB for each thread and block size. Only that thread can free them, and by itself it does so
+//! mimalloc keeps pages of up to 512 KiB for each thread and block size. Only that thread can free them, and by itself it does so
 //! only while it allocates a lot. Without these functions, a thread would keep the memory of its last burst of work.
 
 use std::cell::Cell;
@@ -62,14 +62,6 @@ pub(crate) fn free_if_requested() {
     let requests = REQUESTS.load(Relaxed);
     if SERVED.replace(requests) != requests {
         collect(false);
-    }
-}
-
-/// Returns some of the free memory in pages of 4 MiB that no thread owns. Call it once for each [`request`].
-pub(crate) fn free_abandoned() {
-    #[cfg(target_os = "linux")]
-    if may_fill_pages() {
-        free_blocks::discard_abandoned(REQUESTS.load(Relaxed));
     }
 }
 

@@ -15,3 +15,9 @@ mod tests;
 pub use linux::*;
 #[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
 pub use portable::*;
+
+/// What the kernel tells of a process: its parent, its start, its CPU time and its memory. `process` is an ID, or `self`.
+pub fn process_stat(process: impl std::fmt::Display) -> std::io::Result<procfs_core::process::Stat> {
+    let text = read_kernel_file(format!("/proc/{process}/stat"))?;
+    procfs_core::FromRead::from_read(text.as_bytes()).map_err(std::io::Error::other)
+}
