@@ -246,6 +246,10 @@ impl Takeover<'_> {
         } else {
             report.problems.extend(live_data::unseen_server(config));
         }
+        report.problems.extend(java_only::proxy_problem(&self.apache, config));
+        if tree.has_digest_ids || config.super_digest.iter().next().is_some() {
+            report.warnings.extend(java_only::charset_warning(&self.apache));
+        }
         report.apache_release = release.map(|release| release.to_string());
         apache_release::report(release, config, &tree.unreadable, report);
         release

@@ -38,6 +38,8 @@ pub(super) struct TreeFindings {
     pub(super) has_session_secret: bool,
     pub(super) unreadable: UnreadableZnodes,
     pub(super) root_acl: RootAcl,
+    /// Whether an ACL has the hash of a password.
+    pub(super) has_digest_ids: bool,
     /// `None` if the data could not be loaded.
     pub(super) last_zxid: Option<Zxid>,
     /// Whether loading was tried, and has failed.
@@ -170,6 +172,7 @@ fn check_data(
         has_session_secret: SessionPasswords::new(&secrets, database.tree()).has_secret(),
         unreadable: UnreadableZnodes::of(database.tree()),
         root_acl: RootAcl::of(database.tree()),
+        has_digest_ids: database.tree().has_scheme("digest"),
         last_zxid: Some(recovered.last_zxid),
         has_failed: false,
     })

@@ -17,6 +17,8 @@ use super::takeover::{Subject, Takeover};
 
 /// The data can hold secrets, so the archive goes to a private directory.
 const ARCHIVE_DIR: &str = "/root";
+/// The units here override those of packages.
+const LOCAL_UNITS: &str = "/etc/systemd/system";
 /// What must stay free beside an archive of twice the present size. It may share its disk with the server's next logs.
 const FREE_BYTES_MIN: u64 = 256 << 20;
 
@@ -89,7 +91,9 @@ impl Takeover<'_> {
         if config.is_distributed() {
             steps.push("# On one server at a time, the leader last:".to_owned());
         }
-        steps.extend(step_to_redirect(&files_of_dependants(switch.apache, &self.units), switch.apache, switch.zkd));
+        let files = files_of_dependants(switch.apache, &self.units);
+        steps.extend(steps_to_copy(&files));
+        steps.extend(step_to_redirect(&files, switch.apache, switch.zkd));
         // For Debian's service, `disable` ignores --now.
         steps.push(format!("{0}systemctl stop {1}; {0}systemctl disable {1}", sudo(), short_name(switch.apache)));
         match step_to_archive(config) {
@@ -118,7 +122,10 @@ impl Takeover<'_> {
     pub(super) fn steps_to_roll_back(&self, switch: Switch<'_>) -> Vec<String> {
         let Switch { apache, zkd } = switch;
         let present = if self.subject == Subject::Apache { apache } else { zkd };
-        let mut steps = Vec::from_iter(step_to_redirect(&files_of_dependants(present, &self.units), zkd, apache));
+        let files = files_of_dependants(present, &self.units);
+        // After a migration by the printed commands, the copies exist.
+        let mut steps = if present == zkd { steps_to_copy(&files) } else { Vec::new() };
+        steps.extend(step_to_redirect(&files, zkd, apache));
         steps.push(format!("{}systemctl disable --now {}", sudo(), short_name(zkd)));
         steps.push(format!("{0}systemctl enable {1}; {0}systemctl start {1}", sudo(), short_name(apache)));
         steps
@@ -150,13 +157,35 @@ fn step_to_archive(config: &Config) -> Result<String, String> {
     Ok(format!("{}tar -chzPf {ARCHIVE_DIR}/zookeeper-before-$(date +%F-%H%M).tar.gz {words}", sudo()))
 }
 
+/// Where a unit file or a drop-in of a package is overridden. An upgrade of the package would undo an edit of the file itself.
+fn local_copy(file: &Path) -> Option<PathBuf> {
+    let target = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
+    if !["/usr", "/lib", "/run"].iter().any(|directory| target.starts_with(directory)) {
+        return None;
+    }
+    let drop_ins = file.parent().filter(|parent| parent.extension().is_some_and(|extension| extension == "d"));
+    Some(Path::new(LOCAL_UNITS).join(drop_ins.and_then(Path::file_name).unwrap_or_default()).join(file.file_name()?))
+}
+
+fn steps_to_copy(files: &[PathBuf]) -> Vec<String> {
+    let step = |file: &PathBuf| {
+        let source = fs::canonicalize(file).unwrap_or_else(|_| file.clone());
+        Some(format!("{}install -D -m 644 {} {}", sudo(), word(&source), word(&local_copy(file)?)))
+    };
+    let mut steps: Vec<_> = files.iter().filter_map(step).collect();
+    if !steps.is_empty() {
+        steps.insert(0, "# These copies override the files of packages, also after an upgrade:".to_owned());
+    }
+    steps
+}
+
 /// Makes the services in `files` depend on the unit `to` instead of `from`, so that they neither stop with it nor start it, and keep their order.
 fn step_to_redirect(files: &[PathBuf], from: &str, to: &str) -> Option<String> {
     if files.is_empty() {
         return None;
     }
     let script = format!(r"/^\s*({})\s*=/s/(=|\s){}/\1{to}/", DEPENDENCIES.join("|"), from.replace('.', r"\."));
-    let files: Vec<_> = files.iter().map(|file| word(file)).collect();
+    let files: Vec<_> = files.iter().map(|file| word(local_copy(file).as_ref().unwrap_or(file))).collect();
     Some(format!(
         "{0}sed -E -i --follow-symlinks {1} {2}; {0}systemctl daemon-reload",
         sudo(),
@@ -185,4 +214,26 @@ fn absolute(path: &Path) -> PathBuf {
 
 fn word(path: &Path) -> String {
     quoted(&path.to_string_lossy())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_files_of_packages_are_edited_as_copies() {
+        let files = [
+            "/lib/systemd/system/a.service",
+            "/usr/lib/systemd/system/b.service.d/c.conf",
+            "/etc/systemd/system/d.service",
+        ];
+        let files = files.map(PathBuf::from);
+        let copies = steps_to_copy(&files);
+        assert!(
+            copies.len() == 3 && copies[1].ends_with("/lib/systemd/system/a.service /etc/systemd/system/a.service")
+        );
+        let edit = step_to_redirect(&files, "zookeeper.service", "zkd.service").expect("a step");
+        let edited = ["a.service", "b.service.d/c.conf", "d.service"].map(|name| format!("/etc/systemd/system/{name}"));
+        assert!(edit.contains(&edited.join(" ")) && !edit.contains("/lib/"), "{edit}");
+    }
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use zkd_io::platform::read_kernel_file;
+use zkd_io::platform::{process_stat, read_kernel_file};
 
 use super::accounts::Account;
 
@@ -137,7 +137,7 @@ impl RunningProcess {
     }
 
     fn start_time(&self) -> Option<SystemTime> {
-        let ticks: f64 = self.read("stat")?.rsplit(')').next()?.split_whitespace().nth(19)?.parse().ok()?;
+        let ticks = process_stat(self.id).ok()?.starttime as f64;
         let uptime: f64 = read_kernel_file("/proc/uptime").ok()?.split(' ').next()?.parse().ok()?;
         let age = uptime - ticks / rustix::param::clock_ticks_per_second() as f64;
         SystemTime::now().checked_sub(Duration::try_from_secs_f64(age).ok()?)
@@ -219,8 +219,7 @@ fn service_in_line(line: &str) -> Option<&str> {
 }
 
 fn parent_of(id: u32) -> Option<u32> {
-    let status = read_kernel_file(format!("/proc/{id}/status")).ok()?;
-    status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()
+    process_stat(id).ok()?.ppid.try_into().ok()
 }
 
 /// The name of a process's program, or of its script's interpreter.

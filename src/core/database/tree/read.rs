@@ -170,6 +170,12 @@ impl Tree {
         self.acls.with_summary(id)
     }
 
+    /// Whether an entry in the ACL of some znode has this scheme.
+    #[must_use]
+    pub fn has_scheme(&self, scheme: &str) -> bool {
+        self.acls.entries().any(|(_, acl)| acl.entries().iter().any(|entry| entry.scheme.as_deref() == Some(scheme)))
+    }
+
     /// Whether some znode has this encoded ACL.
     pub(crate) fn has_acl(&self, acl: &[u8]) -> bool {
         self.acls.contains(acl)

@@ -9,7 +9,7 @@ use zkd_core::metrics::{AdvancedSummary, BasicSummary};
 use zkd_core::replication::zab::{Ensemble, Membership};
 use zkd_core::wire::ids::Sid;
 use zkd_io::net::bytes_from_leaders;
-use zkd_server::admin::{ServerView, memory_pages};
+use zkd_server::admin::{ServerView, memory_sizes};
 
 use crate::migrate::report::{MigrationReport, list};
 
@@ -59,7 +59,7 @@ impl TrialProgress {
         let role = view.role_status.read().clone();
         let lag = view.metrics.advanced(AdvancedSummary::propagation_latency);
         let [lag_p50_ms, lag_p99_ms] = lag.quantiles([0.5, 0.99]);
-        let memory_bytes = memory_pages().map(|(_, resident)| resident * rustix::param::page_size() as u64);
+        let memory_bytes = memory_sizes().map(|(_, resident)| resident);
         let data_max = view.metrics.overload.usage.lock().data_max;
         let database = view.database.read();
         let (digests, data_bytes) = (database.digests(), database.tree().memory_bytes());
