@@ -2,6 +2,7 @@
 //! `dataLogDir`. Without this check, zkd would start with an empty database.
 //!
 //! Apache servers read the file as ISO-8859-1. The first release of zkd read it as UTF-8, with U+FFFD for invalid bytes.
+//! Releases up to 0.6.0 removed any white space around a path, and read an escaped surrogate pair as two U+FFFD.
 
 use std::path::{Path, PathBuf};
 
@@ -10,6 +11,7 @@ use zkd_io::disk::{VERSION_DIR, is_same};
 
 const APACHE: &str = "Apache servers read";
 const FIRST_RELEASE: &str = "the first release of zkd read";
+const LATER_RELEASES: &str = "zkd 0.6.0 and earlier read";
 
 /// Refuses an empty directory if there are data under another spelling of it, and adds a warning if both have data. `config` is
 /// the result of `overrides` and of the file `name` with the content `bytes`.
@@ -32,7 +34,8 @@ pub(super) fn check(
         let Some(dir) = dir else { continue };
         let of_apache = config::java_path_variants(&dir.to_string_lossy()).into_iter().map(PathBuf::from);
         let of_first_release = of_first_release.into_iter().map(|other| (other, FIRST_RELEASE));
-        let mut others = of_first_release.chain(of_apache.map(|other| (other, APACHE)));
+        let of_later_releases = paths_of_0_6_0(&dir.to_string_lossy()).map(|other| (other, LATER_RELEASES));
+        let mut others = of_first_release.chain(of_later_releases).chain(of_apache.map(|other| (other, APACHE)));
         let Some((other, reader)) = others.find(|(other, _)| has_data(other) && !is_same(other, dir).unwrap_or(false))
         else {
             continue;
@@ -54,6 +57,14 @@ pub(super) fn check(
         config.notes.push(ConfigNote::new(NoteLevel::Warning, text));
     }
     Ok(())
+}
+
+/// What 0.6.0 has made of `path`, if the file has its characters as they are, and if it has them as escapes.
+fn paths_of_0_6_0(path: &str) -> impl Iterator<Item = PathBuf> + use<> {
+    let trimmed = path.trim();
+    let by_units =
+        trimmed.encode_utf16().map(|unit| char::from_u32(unit.into()).unwrap_or(char::REPLACEMENT_CHARACTER));
+    [trimmed.to_owned(), by_units.collect()].into_iter().map(PathBuf::from)
 }
 
 /// A path as `ln -s` needs it: absolute, and without a slash at its end.

@@ -52,7 +52,7 @@ fn forms() -> Vec<Vec<u8>> {
         format!("{:#}", Value::from(sorted)),
         EXPORT.replace("\"znodes\"", "\"acl\":[],\"znodes\""),
     ];
-    let big_endian = EXPORT.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    let big_endian = format!("\u{feff}{EXPORT}").encode_utf16().flat_map(u16::to_be_bytes).collect();
     let binary = [utf16(EXPORT), big_endian, gzip(EXPORT.as_bytes()), gzip(&utf16(EXPORT))];
     texts.into_iter().map(String::into_bytes).chain(binary).collect()
 }
@@ -82,6 +82,8 @@ fn a_damaged_export_is_explained() {
     let packed = gzip(EXPORT.as_bytes());
     let texts = [
         (EXPORT.replace(":2,", ":\"2\","), "line 1: invalid type: string \"2\""),
+        (EXPORT.replace(":2,", ":2,,"), "line 1: key must be a string"),
+        (EXPORT.replace(":true,", ":yes,"), "line 4: expected value"),
         (EXPORT.replace("\"top\"}", "\"top\""), "line 2: EOF while parsing an object"),
         (EXPORT.replace("\"top\"}", "\"top}"), "line 2: EOF while parsing a string"),
         (format!("{EXPORT}zkd: exported 2 znodes\n"), "line 5: expected a JSON object"),
@@ -95,6 +97,7 @@ fn a_damaged_export_is_explained() {
         (packed[..packed.len() - 1].to_vec(), "gzip data is damaged or incomplete"),
         (b"{\"path\":\"/\xe9\"}".to_vec(), "not valid UTF-8"),
         ([&utf16(EXPORT)[..], b"x"].concat(), "continues in another encoding"),
+        (utf16(EXPORT)[2..].to_vec(), "save it as UTF-8"),
         (b"ZKSN\0\0\0\x02".to_vec(), "a single snapshot or log file"),
     ];
     for (content, cause) in texts.map(|(text, cause)| (text.into_bytes(), cause)).into_iter().chain(binary) {
@@ -145,7 +148,7 @@ fn an_import_checks_sizes_and_the_chroot_before_it_writes() {
 }
 
 #[test]
-fn a_time_is_not_taken_for_a_zxid_and_a_decimal_zxid_gets_a_warning() {
+fn a_time_is_not_taken_for_a_zxid_and_an_ambiguous_zxid_is_refused() {
     let server = Server::standalone("");
     let mut client = server.connect();
     (0..40).for_each(|number| drop(client.create(&format!("/n{number}"), "").expect("created")));
@@ -163,11 +166,9 @@ fn a_time_is_not_taken_for_a_zxid_and_a_decimal_zxid_gets_a_warning() {
     assert_eq!([creates("--since", "2h ago"), creates("--until", "2h ago")], [40, 0].map(|it| (it, String::new())));
     assert_eq!(creates("--until", "0x1d"), (0x1b, String::new()));
 
-    let export = zkd(&["export", &data, "--zxid", "16"]);
-    assert!(String::from_utf8_lossy(&export.stdout).contains("\"zxid\":\"0x16\""), "{export:?}");
-    assert!(said(&export).contains("if it is decimal, write 0x10"), "{export:?}");
+    assert_refused(&zkd(&["export", &data, "--zxid", "16"]), "0x16 if it is hexadecimal, or 0x10 if it is decimal");
     for tool in ["export", "snapshot"] {
-        assert_refused(&zkd(&[tool, &data, "--zxid", "4294967299"]), "the source ends with");
+        assert_refused(&zkd(&[tool, &data, "--zxid", "0x4294967299"]), "the source ends with");
     }
 }
 
@@ -188,8 +189,7 @@ fn a_snapshot_may_not_expand_beyond_its_manifest() {
     server.connect().create("/large", &"x".repeat(1_000_000)).expect("created");
     let directory = tempfile::tempdir().expect("a directory");
     let location = directory.path().display().to_string();
-    let backup = zkd(&["backup", &location, "--server", &admin, "--keep-for", "1m"]);
-    assert!(backup.status.success() && said(&backup).contains("read as minutes, not months"), "{backup:?}");
+    succeed(&["backup", &location, "--server", &admin]);
     succeed(&["snapshot", &location]);
     let mut files = fs::read_dir(&location).expect("a list").map(|it| it.expect("listed").path().join("manifest.json"));
     let file = files.find(|file| file.is_file()).expect("a backup");

@@ -383,8 +383,11 @@ pub fn with_settings(bytes: &[u8], differences: &[SettingDifference]) -> Vec<u8>
 pub fn absolute_path(key: &str, value: &str, directory: &Path) -> Option<String> {
     let path = value.trim_start_matches('=').trim_start_matches("file:");
     let is_relative = !path.is_empty() && !path.starts_with(['/', '$', '~']) && !path.contains(':');
-    let is_path = PATH_KEYS.iter().any(|end| key.ends_with(end));
-    (is_path && is_relative).then(|| directory.join(path.trim_start_matches("./")).display().to_string())
+    (is_path_key(key) && is_relative).then(|| directory.join(path.trim_start_matches("./")).display().to_string())
+}
+
+pub(super) fn is_path_key(key: &str) -> bool {
+    PATH_KEYS.iter().any(|end| key.ends_with(end))
 }
 
 pub(super) fn usual_name(key: &str) -> &str {

@@ -68,7 +68,7 @@ pub(super) fn session_secrets(text: &str) -> Vec<String> {
     list(text).into_iter().map(|secret| if secret == "none" { String::new() } else { secret }).collect()
 }
 
-/// The items of `admin.operators` as 0.3.0 reads them.
+/// The items of `admin.operators` as 0.6.0 compares them.
 pub(super) fn operators(text: &str) -> Vec<String> {
     let mut items: Vec<String> = Vec::new();
     for part in list(text) {

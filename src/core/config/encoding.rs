@@ -1,31 +1,33 @@
-//! Decodes configuration files in the encodings that editors write.
+//! Turns the bytes of files that people save into text.
 
-/// Decodes UTF-8 and UTF-16 in both byte orders, with or without a byte-order mark. Anything else is ISO-8859-1, the encoding
-/// that Java assumes for every zoo.cfg. A single carriage return ends a line, as in Java.
+use encoding_rs::{Encoding, UTF_8};
+
+/// What to say of a file for which [`is_unmarked_utf16`] holds.
+pub const UNMARKED_UTF16: &str = "in UTF-16 without a byte-order mark; save it as UTF-8";
+
+/// Decodes UTF-8 or UTF-16, as the byte-order mark says. Bytes that are not valid UTF-8 are ISO-8859-1, the encoding that Java
+/// assumes for every zoo.cfg.
+#[must_use]
+pub fn text_of(bytes: &[u8]) -> String {
+    let (encoding, mark_bytes) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    let bytes = &bytes[mark_bytes..];
+    if encoding == UTF_8 && str::from_utf8(bytes).is_err() {
+        return encoding_rs::mem::decode_latin1(bytes).into_owned();
+    }
+    encoding.decode_without_bom_handling(bytes).0.into_owned()
+}
+
+/// The same for a file with lines. A single carriage return ends a line, as in Java.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> String {
-    let text = match bytes {
-        [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        // Without a mark, the zero byte shows the byte order: the first character of a configuration file is in ASCII.
-        [first, 0, ..] if *first != 0 => utf16(bytes, u16::from_le_bytes),
-        [0, first, ..] if *first != 0 => utf16(bytes, u16::from_be_bytes),
-        _ => utf8(bytes),
-    };
+    let text = text_of(bytes);
     if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n") } else { text }
 }
 
-fn utf8(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => text.to_owned(),
-        Err(_) => bytes.iter().copied().map(char::from).collect(),
-    }
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
-    let (units, _) = bytes.as_chunks();
-    char::decode_utf16(units.iter().copied().map(unit)).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
+/// Whether a file begins with two ASCII characters in UTF-16. Read as UTF-8, it would have no known key.
+#[must_use]
+pub const fn is_unmarked_utf16(bytes: &[u8]) -> bool {
+    matches!(bytes, [1..0x80, 0, 1..0x80, 0, ..] | [0, 1..0x80, 0, 1..0x80, ..])
 }
 
 /// The directories that an Apache server may have created for a non-ASCII path in a UTF-8 zoo.cfg. Java reads the file as
@@ -38,7 +40,10 @@ pub fn java_path_variants(path: &str) -> Vec<String> {
     }
     let marks = |text: &str| text.chars().map(|c| if c.is_ascii() { c } else { '?' }).collect::<String>();
     let by_bytes: String = path.bytes().map(char::from).collect();
-    vec![marks(&by_bytes), marks(path), by_bytes]
+    let by_units = path.encode_utf16().map(|unit| u8::try_from(unit).ok().filter(u8::is_ascii).map_or('?', char::from));
+    let mut variants = vec![marks(&by_bytes), marks(path), by_units.collect(), by_bytes];
+    variants.dedup();
+    variants
 }
 
 #[cfg(test)]
@@ -58,15 +63,17 @@ mod tests {
             marked(b"\xef\xbb\xbf", text.as_bytes()),
             marked(b"\xff\xfe", &little),
             marked(b"\xfe\xff", &big),
-            little,
-            big,
             latin_1,
             text.replace('\n', "\r").into_bytes(),
             text.replace('\n', "\r\n").into_bytes(),
         ] {
             assert_eq!(decode(&bytes), text, "{bytes:?}");
         }
-        assert_eq!((decode(b"").as_str(), decode(b"\0").as_str(), decode(b"\xff\xfea").as_str()), ("", "\0", ""));
+        assert_eq!(
+            (decode(b"").as_str(), decode(b"\0").as_str(), decode(b"\xff\xfea").as_str()),
+            ("", "\0", "\u{fffd}")
+        );
+        assert!(is_unmarked_utf16(&little) && is_unmarked_utf16(&big) && !is_unmarked_utf16(b"a\0\0\0"));
     }
 
     #[test]

@@ -101,7 +101,7 @@ impl Key {
     pub fn names_of(is_wanted: impl Fn(&Self) -> bool) -> Vec<&'static str> {
         let mut names: Vec<_> =
             Self::all().filter(|key| is_wanted(key)).flat_map(|key| &key.names).map(String::as_str).collect();
-        names.sort_by_key(|name| name.to_ascii_lowercase());
+        names.sort_by_cached_key(|name| name.to_ascii_lowercase());
         names
     }
 

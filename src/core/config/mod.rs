@@ -22,6 +22,7 @@ mod comparison;
 mod dynamic_config;
 mod dynamic_file;
 mod encoding;
+mod file_limits;
 mod files;
 mod hash;
 mod host_port;
@@ -67,7 +68,8 @@ pub use changes::{ConfigChanges, SettingChange};
 pub use client::{ClientConfig, ClientSaslConfig};
 pub use dynamic_config::DynamicConfig;
 pub use dynamic_file::{dynamic_file_text, with_dynamic_file};
-pub use encoding::{decode, java_path_variants};
+pub use encoding::{UNMARKED_UTF16, decode, is_unmarked_utf16, java_path_variants, text_of};
+pub use file_limits::abridged;
 pub use files::{ConfigFiles, ORIGINAL_SUFFIX, PROPOSED_SUFFIX, beside};
 pub use hash::DigestAlgorithm;
 pub use host_port::{AddressOrder, HostPort, is_loopback, is_wildcard};
@@ -149,7 +151,7 @@ impl fmt::Display for SettingSource {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// An invalid value.
-    #[error("{place}: {key}={value}: expected {expected}")]
+    #[error("{place}: {key}={}: expected {}", abridged(.value), abridged(.expected))]
     Value {
         /// Where the setting comes from.
         place: SettingSource,
@@ -403,7 +405,8 @@ impl Config {
         self.add_note(ConfigNote::new(level, text));
     }
 
-    fn add_note(&mut self, note: ConfigNote) {
+    fn add_note(&mut self, mut note: ConfigNote) {
+        note.text = abridged(&note.text).into_owned();
         if !self.notes.iter().any(|old| old.text == note.text) {
             self.notes.push(note);
         }

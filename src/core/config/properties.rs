@@ -1,9 +1,8 @@
 //! Parses Java properties files, the format of zoo.cfg.
 
+use super::apache_view::is_path_key;
+use super::file_limits::check_next;
 use super::{ConfigError, Key, Setting, SettingSource, subject};
-
-/// The most settings in a file. An ensemble of 255 servers with groups and weights needs fewer than 1,000.
-const SETTINGS_MAX: usize = 5000;
 
 /// Parses all settings, in the order of the file.
 pub(super) fn parse(file: &str, text: &str) -> Result<Vec<Setting>, ConfigError> {
@@ -11,18 +10,23 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Vec<Setting>, ConfigError>
     for line in lines(text) {
         let Some(logical) = &line.logical else { continue };
         let place = SettingSource::Line(file.to_owned(), line.number);
-        if settings.len() == SETTINGS_MAX {
-            let reason = format!("more than {SETTINGS_MAX} settings; this does not look like a configuration file");
-            return Err(ConfigError::Syntax { place, reason });
-        }
         let (key, value) = split(logical);
         let refuse = |reason| ConfigError::Syntax { place: place.clone(), reason };
         let key = unescape(key, false).map_err(refuse)?;
+        check_next(&settings, &key).map_err(refuse)?;
         let has_subject = Key::find(&key).is_some_and(|row| row.is_shared) && subject::has_subject(&key, value);
         let value = unescape(value, has_subject).map_err(refuse)?;
-        settings.push(Setting { place, key, value: value.trim().to_owned() });
+        let value = trimmed_value(&key, &value).to_owned();
+        settings.push(Setting { place, key, value });
     }
     Ok(settings)
+}
+
+/// Java removes only control characters and ASCII spaces, so a no-break space belongs to a path or a password. In other values,
+/// it comes from pasting.
+fn trimmed_value<'a>(key: &str, value: &'a str) -> &'a str {
+    let is_free_text = is_path_key(key) || key.ends_with("assword");
+    value.trim_matches(|c: char| c <= ' ' || !is_free_text && c.is_whitespace())
 }
 
 /// Parses a properties file that is not a server's configuration, into keys and values (TO-10).
@@ -46,12 +50,12 @@ pub(super) fn without(text: &str, is_dropped: impl Fn(&str) -> bool) -> String {
 /// A value of a properties file. It is in ASCII, because Java reads these files as ISO-8859-1.
 #[must_use]
 pub fn escaped_value(value: &str) -> String {
-    let escape = |c: char| match c {
-        '\\' => "\\\\".to_owned(),
-        ' '..='~' => c.to_string(),
-        _ => format!("\\u{:04x}", u32::from(c)),
+    let escape = |unit: u16| match u8::try_from(unit) {
+        Ok(b'\\') => "\\\\".to_owned(),
+        Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
     };
-    value.chars().map(escape).collect()
+    value.encode_utf16().map(escape).collect()
 }
 
 /// What becomes of a setting in a file.
@@ -163,32 +167,34 @@ fn split(line: &str) -> (&str, &str) {
 
 /// Java drops a backslash that begins no escape. In a pasted subject, that would leave an id that matches nobody.
 fn unescape(text: &str, has_subject: bool) -> Result<String, String> {
-    let mut out = String::with_capacity(text.len());
+    // As in Java, an escape stands for a unit of UTF-16, so a character above U+FFFF takes two.
+    let mut units = Vec::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
-        let is_escape_of_subject = || has_subject && !out.ends_with('\\') && subject::is_escape(chars.as_str());
+        let follows_backslash = units.last() == Some(&u16::from(b'\\'));
+        let is_escape_of_subject = || has_subject && !follows_backslash && subject::is_escape(chars.as_str());
         if c != '\\' || is_escape_of_subject() {
-            out.push(c);
+            units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
             continue;
         }
-        match chars.next() {
-            Some('t') => out.push('\t'),
-            Some('n') => out.push('\n'),
-            Some('r') => out.push('\r'),
-            Some('f') => out.push('\u{c}'),
+        let c = match chars.next() {
+            Some('t') => '\t',
+            Some('n') => '\n',
+            Some('r') => '\r',
+            Some('f') => '\u{c}',
             Some('u') => {
                 let digits: String = chars.by_ref().take(4).collect();
-                let code = match u32::from_str_radix(&digits, 16) {
-                    Ok(code) if digits.len() == 4 => code,
-                    _ => return Err(format!("malformed \\u escape: \\u{digits}")),
-                };
-                out.push(char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER));
+                let mut unit = [0; 2];
+                hex::decode_to_slice(&digits, &mut unit).map_err(|_| format!("malformed \\u escape: \\u{digits}"))?;
+                units.push(u16::from_be_bytes(unit));
+                continue;
             }
-            Some(other) => out.push(other),
-            None => {}
-        }
+            Some(other) => other,
+            None => break,
+        };
+        units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
     }
-    Ok(out)
+    Ok(String::from_utf16_lossy(&units))
 }
 
 #[cfg(test)]
@@ -217,6 +223,17 @@ mod tests {
         let expected = [(4, "a", "1,2"), (6, "b", "c\\"), (7, "d", "A\tq")];
         assert_eq!(pairs(text), expected.map(|(line, key, value)| (line, key.to_owned(), value.to_owned())));
         assert!(parse("f", "a=\\u00g0").is_err());
+    }
+
+    #[test]
+    fn escapes_and_spaces_are_read_as_java_reads_them() {
+        let value = |line: &str| pairs(line).remove(0).2;
+        assert_eq!(value("dataDir=/\\uD83D\\uDE00"), "/😀");
+        assert_eq!(escaped_value("/😀é"), "/\\ud83d\\ude00\\u00e9");
+        assert_eq!(value("dataDir=/a\u{a0} \u{1a}"), "/a\u{a0}");
+        assert_eq!(value("ssl.keyStore.password=\\u3000a"), "\u{3000}a");
+        assert_eq!(value("sslQuorum=true\u{a0}"), "true");
+        assert!(parse("f", "a=\\u+041").is_err());
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, ensure};
 use zeroize::Zeroizing;
-use zkd_core::config::{ConfigFiles, decode};
+use zkd_core::config::{ConfigFiles, UNMARKED_UTF16, decode, is_unmarked_utf16};
 
 use super::replace_file;
 
@@ -33,6 +33,7 @@ impl RealConfigFiles {
             count as u64 <= FILE_BYTES_MAX,
             "{name} is larger than 4 MiB, which is too large for a file with settings"
         );
+        ensure!(!is_unmarked_utf16(&bytes), "{name} is {UNMARKED_UTF16}");
         Ok(bytes)
     }
 

@@ -127,6 +127,7 @@ impl KdcClient {
     }
 
     /// Returns the name of the first KDC that grants or refuses the request, and the result.
+    #[expect(clippy::result_large_err, reason = "it is returned once, after a wait for the network")]
     async fn ask_any<T>(
         &mut self,
         realm: &str,

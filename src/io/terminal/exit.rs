@@ -30,7 +30,9 @@ pub fn report_error(error: &anyhow::Error) {
 /// An error can quote clients, servers and files. So it is escaped, and further lines are indented: they cannot pass for another
 /// message.
 fn error_text(error: &anyhow::Error) -> String {
-    let text = SafeLines(&format!("zkd: {error:#}")).to_string();
+    let whole = format!("zkd: {error:#}");
+    let lines: Vec<_> = whole.split('\n').map(zkd_core::config::abridged).collect();
+    let text = SafeLines(&lines.join("\n")).to_string();
     text.replace("\n  ", "\n").replace('\n', "\n  ")
 }
 

@@ -83,7 +83,7 @@ impl Housekeeping {
         let outdated = keep.outdated(&own, present, |backup| match self.check(backup, VERIFIED_HOLDS) {
             Ok(Soundness::Sound) => true,
             Ok(Soundness::Archived(why)) => {
-                tracing::warn!("{why}; retention counts it all the same");
+                tracing::warn!("retention counts a backup that it cannot verify: {why}");
                 true
             }
             Ok(Soundness::Damaged(damage)) => {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
+use zkd_core::config::decode;
 
 use crate::backup::store::{AgeIdentities, AgeKeyError, AgeRecipients, PRIVATE_KEY_PREFIX};
 
@@ -98,7 +99,7 @@ fn without_label(line: &str) -> &str {
 /// Calls `add` for each line that is not empty or a comment. There must be one.
 fn add_lines(text: &str, source: &str, mut add: impl FnMut(&str) -> Result<(), AgeKeyError>) -> anyhow::Result<()> {
     let mut is_empty = true;
-    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+    for (number, line) in (1..).zip(text.lines()) {
         let key = line.split('#').next().unwrap_or_default().trim();
         if !key.is_empty() && !key.starts_with("age-keygen: ") {
             add(key).with_context(|| format!("{source}, line {number}"))?;
@@ -125,11 +126,5 @@ fn read_file(path: &Path) -> anyhow::Result<String> {
         !bytes.starts_with(b"age-encryption.org/") && !bytes.starts_with(b"-----BEGIN AGE ENCRYPTED FILE"),
         "{name} is encrypted itself; if it is a key with a passphrase, pass it as --identity <(age -d {name})"
     );
-    Ok(match bytes.strip_prefix(b"\xff\xfe") {
-        Some(wide) => {
-            let units: Vec<_> = wide.as_chunks().0.iter().copied().map(u16::from_le_bytes).collect();
-            String::from_utf16_lossy(&units)
-        }
-        None => String::from_utf8_lossy(&bytes).into_owned(),
-    })
+    Ok(decode(&bytes))
 }

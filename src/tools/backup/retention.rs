@@ -99,13 +99,13 @@ mod tests {
 
     /// The backup of a day, by clocks that both have this error.
     fn backup(day: i64, error: i64) -> Backup {
-        let (zxid, time) = (Zxid(day), at(day * DAY + error));
-        let (name, sha256) = (String::new(), String::new());
+        let zxid = Zxid(day);
+        let time = at(day * DAY + error);
         let snapshot = BackupPart {
-            name,
+            name: String::new(),
             bytes: 0,
             unpacked_bytes: 0,
-            sha256,
+            sha256: String::new(),
             after: None,
             first_zxid: zxid,
             last_zxid: zxid,
@@ -118,9 +118,11 @@ mod tests {
     fn nightly_runs_keep_the_period_and_little_more_whichever_has_a_wrong_clock_or_is_damaged() {
         for seed in 0..300 {
             let mut random = fastrand::Rng::with_seed(seed);
-            let (days, count) = (random.i64(1..8), random.bool().then(|| random.u32(1..5)));
+            let days = random.i64(1..8);
+            let count = random.bool().then(|| random.u32(1..5));
             let keep = RetentionConfig { count, time: Some(Duration::from_secs((days * DAY) as u64)) };
-            let (wrong_day, damaged_day) = (random.i64(0..15), random.i64(0..15));
+            let wrong_day = random.i64(0..15);
+            let damaged_day = random.i64(0..15);
             let error = random.choice([-9000, -400, -3, 3, 400, 9000]).expect("one") * DAY;
             let is_sound = |backup: &Backup| backup.last_zxid().0 != damaged_day;
             let mut backups: Vec<Backup> = Vec::new();

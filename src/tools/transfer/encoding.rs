@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read};
 
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use flate2::read::MultiGzDecoder;
 use zkd_core::config::Compression;
 
@@ -23,20 +24,12 @@ pub(super) fn decoded<'a>(source: impl Read + 'a) -> io::Result<impl BufRead + '
     if let Some(kind) = binary_kind(&head) {
         return Err(invalid(format!("it is {kind}")));
     }
-    // JSON begins with an ASCII character, so a zero byte shows the byte order even without a mark.
-    let (mark_bytes, is_big_endian) = match head[..] {
-        [0xef, 0xbb, 0xbf, ..] => (3, None),
-        [0xff, 0xfe, ..] => (2, Some(false)),
-        [0xfe, 0xff, ..] => (2, Some(true)),
-        [1..=u8::MAX, 0, ..] => (0, Some(false)),
-        [0, 1..=u8::MAX, ..] => (0, Some(true)),
-        _ => (0, None),
-    };
-    let source: ByteStream<'a> = Box::new(Cursor::new(head.split_off(mark_bytes)).chain(rest));
-    let text: ByteStream<'a> = match is_big_endian {
-        Some(is_big_endian) => Box::new(Utf16Text { source, is_big_endian, left: Vec::new(), text: Cursor::default() }),
-        None => source,
-    };
+    let (encoding, mark_bytes) = Encoding::for_bom(&head).unwrap_or((UTF_8, 0));
+    let mut text: ByteStream<'a> = Box::new(Cursor::new(head.split_off(mark_bytes)).chain(rest));
+    if encoding != UTF_8 {
+        let decoder = Some(encoding.new_decoder_without_bom_handling());
+        text = Box::new(Utf16Text { source: BufReader::new(text), decoder });
+    }
     Ok(BufReader::with_capacity(BUFFER_BYTES, text))
 }
 
@@ -64,37 +57,29 @@ impl<R: Read> Read for GzipText<R> {
     }
 }
 
-/// Converts UTF-16 to UTF-8.
+/// Converts UTF-16 to UTF-8. Damage is an error: a replacement character would end up in a znode.
 struct Utf16Text<'a> {
-    source: ByteStream<'a>,
-    is_big_endian: bool,
-    /// The bytes of a character that is not complete yet.
-    left: Vec<u8>,
-    text: Cursor<Vec<u8>>,
-}
-
-impl Utf16Text<'_> {
-    fn convert_more(&mut self) -> io::Result<()> {
-        let count = (&mut self.source).take(BUFFER_BYTES as u64).read_to_end(&mut self.left)?;
-        let unit = if self.is_big_endian { u16::from_be_bytes } else { u16::from_le_bytes };
-        let mut units: Vec<u16> = self.left.as_chunks().0.iter().copied().map(unit).collect();
-        let has_more = count == BUFFER_BYTES;
-        // The second half of a surrogate pair comes with the next bytes.
-        units.pop_if(|last| has_more && (0xd800..0xdc00).contains(last));
-        self.left.drain(..units.len() * 2);
-        let text = String::from_utf16(&units).ok().filter(|_| has_more || self.left.is_empty());
-        let text =
-            text.ok_or_else(|| invalid("it begins as UTF-16, but is damaged or continues in another encoding"))?;
-        self.text = Cursor::new(text.into_bytes());
-        Ok(())
-    }
+    source: BufReader<ByteStream<'a>>,
+    /// `None` after the end.
+    decoder: Option<Decoder>,
 }
 
 impl Read for Utf16Text<'_> {
+    /// `out` is the buffer of a [`BufReader`], so it has room for any character.
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.text.fill_buf()?.is_empty() {
-            self.convert_more()?;
+        while let Some(decoder) = &mut self.decoder {
+            let bytes = self.source.fill_buf()?;
+            let is_at_end = bytes.is_empty();
+            let (result, read, written) = decoder.decode_to_utf8_without_replacement(bytes, out, is_at_end);
+            self.source.consume(read);
+            if matches!(result, DecoderResult::Malformed(..)) {
+                return Err(invalid("it begins as UTF-16, but is damaged or continues in another encoding"));
+            }
+            self.decoder.take_if(|_| is_at_end);
+            if written > 0 {
+                return Ok(written);
+            }
         }
-        self.text.read(out)
+        Ok(0)
     }
 }

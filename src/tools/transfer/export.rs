@@ -82,8 +82,8 @@ struct Export<'a> {
 impl<'a> Export<'a> {
     /// Decides whether a single argument is the source or the path.
     fn of(args: &'a ExportArgs) -> anyhow::Result<Self> {
-        let ConnectArgs { servers, config, admin, .. } = &args.connect;
-        let has_option = !servers.is_empty() || config.is_some() || admin.is_some();
+        let ConnectArgs { servers, config, .. } = &args.connect;
+        let has_option = !servers.is_empty() || config.is_some();
         let is_path = |text: &str| {
             has_option || args.connect.names_server() && text.starts_with('/') && !is_source(Path::new(text))
         };

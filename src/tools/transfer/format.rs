@@ -288,9 +288,13 @@ impl<'a> ExportLine<'a> {
         Ok(Self::Znode(ExportedZnode { path: fields.path, data, acl, lifetime, counters }))
     }
 
-    /// `None` if the line is neither the first nor the last one of an export.
+    /// `None` if the line is valid JSON, and neither the first nor the last one of an export.
     fn parse_first_or_last(line: &[u8]) -> Option<Result<Self, LineError>> {
-        let marks: LineMarks = serde_json::from_slice(line).ok()?;
+        let marks: LineMarks = match serde_json::from_slice(line) {
+            Ok(marks) => marks,
+            // Read as a znode, such a line fails earlier, at its first field.
+            Err(syntax) => return Some(Err(LineError::Json(json_fault(&syntax)))),
+        };
         if marks.zkd_export_format.is_some() {
             return Some(match serde_json::from_slice::<Header>(line) {
                 Ok(header) if header.format <= FORMAT => Ok(Self::Header(header)),

@@ -39,7 +39,7 @@ use crate::common::values;
     With --json, the summary is one JSON object, and --diff prints one object per line.\n\n\
     If an import is interrupted, run it again: znodes that already exist with the same data and ACL are skipped, regardless of \
     --on-conflict.\n\n\
-    The file may be compressed with gzip, encoded in UTF-16, or indented, sorted or collected into an array by jq.\n\n\
+    The file may be compressed with gzip, encoded in UTF-16 with a byte-order mark, or indented, sorted or collected into an array by jq.\n\n\
     The whole file, including the size of each znode, is validated before anything is written. ACLs that would block the import are applied last. Until then, \
     they have an extra entry for the user zkd-import, whose password is derived from the file's contents.\n\n\
     Existing znodes keep their type, because clients cannot see which are containers or have a TTL. Versions and sequence \

@@ -339,11 +339,15 @@ fn a_time_is_refused_if_a_wrong_clock_has_dated_the_txn_between_two_backups() {
             writer.add_log(&txn[..], None).expect("stored").expect("a txn");
         };
         writer.add_snapshot(&snapshot()[..], &origin(5)).expect("stored");
-        [(6, 6), (7, 7), (8, wrong)].into_iter().for_each(|(zxid, second)| add_txn(&mut writer, zxid, second));
+        for (zxid, second) in [(6, 6), (7, 7), (8, wrong)] {
+            add_txn(&mut writer, zxid, second);
+        }
         let last_txn = Some((time(wrong), String::new()));
         let second = SnapshotOrigin { relation: Relation::Continues, last_txn, ..origin(8) };
         writer.add_snapshot(&snapshot()[..], &second).expect("stored");
-        [9, 10].into_iter().for_each(|zxid| add_txn(&mut writer, zxid, zxid));
+        for zxid in [9, 10] {
+            add_txn(&mut writer, zxid, zxid);
+        }
 
         let (second, offers) = if wrong == 1 { (6, ["0x7", "0x8"]) } else { (9, ["0x8", "0x9"]) };
         let refusal = catalog(writer.location()).backup_for(&PointInTime::Time(second * SECOND_MS));

@@ -1,6 +1,6 @@
 //! Recognizes files by their first bytes, so that a command can say what it was given instead of what it expected.
 
-use zkd_core::config::{Compression, decode};
+use zkd_core::config::{Compression, UNMARKED_UTF16, decode, is_unmarked_utf16};
 
 /// How many bytes of a file are needed.
 pub(crate) const HEAD_BYTES: u64 = 512;
@@ -21,6 +21,8 @@ pub(crate) fn binary_kind(head: &[u8]) -> Option<&'static str> {
         Some("encrypted with age; decrypt it first, or specify the backup location if it is part of a backup")
     } else if starts(&[b"\xff\xfe\0\0", b"\0\0\xfe\xff"]) {
         Some("encoded in UTF-32; convert it to UTF-8 first")
+    } else if is_unmarked_utf16(head) {
+        Some(UNMARKED_UTF16)
     } else {
         None
     }

@@ -1,6 +1,7 @@
 //! The passwords of stores: how files hold them, and how formats encode them.
 
 use zeroize::Zeroizing;
+use zkd_core::config::text_of;
 
 use super::SecretBytes;
 
@@ -8,36 +9,19 @@ use super::SecretBytes;
 /// usually an editor's. But Apache removes only one line feed, and so does `openssl -passout file:`, so a store may have been
 /// made with the rest.
 pub(super) fn passwords_in(file: &[u8]) -> Vec<Zeroizing<String>> {
-    let text = decode(file);
-    let line = text.trim_end_matches(['\n', '\r']);
-    let clean = line.trim_start_matches('\u{feff}');
+    let text = Zeroizing::new(text_of(file));
+    let clean = text.trim_end_matches(['\n', '\r']);
+    let with_mark = str::from_utf8(file).unwrap_or(&text);
     let mut passwords = vec![Zeroizing::new(clean.to_owned())];
-    for other in [text.strip_suffix('\n').unwrap_or(&text), line, clean.trim()] {
+    for other in
+        [with_mark.strip_suffix('\n').unwrap_or(with_mark), with_mark.trim_end_matches(['\n', '\r']), clean.trim()]
+    {
         // An empty password would switch off the integrity check of JKS.
         if !other.is_empty() && !passwords.iter().any(|known| known.as_str() == other) {
             passwords.push(Zeroizing::new(other.to_owned()));
         }
     }
     passwords
-}
-
-/// Decodes like [`zkd_core::config::decode`], but keeps every character and leaves no copy behind.
-fn decode(file: &[u8]) -> Zeroizing<String> {
-    let mut text = Zeroizing::new(String::with_capacity(2 * file.len()));
-    let unit: Option<fn([u8; 2]) -> u16> = match file {
-        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => Some(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => Some(u16::from_be_bytes),
-        _ => None,
-    };
-    match (unit, str::from_utf8(file)) {
-        (Some(unit), _) => {
-            let characters = char::decode_utf16(file.as_chunks().0.iter().copied().map(unit));
-            text.extend(characters.map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)));
-        }
-        (None, Ok(utf8)) => text.push_str(utf8),
-        (None, Err(_)) => text.extend(file.iter().copied().map(char::from)),
-    }
-    text
 }
 
 /// UTF-16 with the high byte first, as JKS and PKCS#12 hash passwords.

@@ -431,7 +431,7 @@ fn a_password_file_is_read_as_people_save_it() {
         with_store(store, "other", |config| read_keys(&StoreConfig { password_file, ..config }))
     };
     let utf16: Vec<u8> = "\u{feff}secret\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for password in [&b"secret"[..], b"secret\n", b"\xef\xbb\xbfsecret\r\n\r\n", b" secret \n", &utf16, &utf16[2..]] {
+    for password in [&b"secret"[..], b"secret\n", b"\xef\xbb\xbfsecret\r\n\r\n", b" secret \n", &utf16] {
         assert_eq!(open(fixture("server.jks"), password), server_chain(), "{password:?}");
     }
     assert_eq!(open(variant("carriage-return"), b"secret\r\n"), server_chain(), "Apache keeps the carriage return");

@@ -86,7 +86,7 @@ fn read_text(path: &Path) -> io::Result<String> {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             Err(invalid(format!("cannot read {}: {error}", path.display())))
         }
-        _ => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        _ => Ok(zkd_core::config::decode(&bytes)),
     }
 }
 
@@ -96,7 +96,7 @@ fn section(text: &str, title: &str) -> Option<ProfileSection> {
     let mut is_inside = false;
     // The key without a value, and its indentation.
     let mut parent: Option<(String, usize)> = None;
-    for line in text.trim_start_matches('\u{feff}').lines() {
+    for line in text.lines() {
         let indentation = line.len() - line.trim_start().len();
         let line = without_comment(line);
         if let Some((header, _)) = line.strip_prefix('[').and_then(|line| line.split_once(']')) {
@@ -133,7 +133,7 @@ fn without_comment(line: &str) -> &str {
 mod tests {
     use super::*;
 
-    const CONFIG: &str = "\u{feff}[default]\r\nregion = us-east-2\r\n\r\n[profile  prod] # ours\nREGION=eu-west-1 ; Ireland\n\
+    const CONFIG: &str = "[default]\r\nregion = us-east-2\r\n\r\n[profile  prod] # ours\nREGION=eu-west-1 ; Ireland\n\
                           aws_access_key_id = old\nservices = local\nendpoint_url = https://all\n\
                           [services local]\nsts =\n  endpoint_url = https://sts\ns3 =\n  endpoint_url = https://s3\n\
                           [profile work]\nsso_session = company\n";
