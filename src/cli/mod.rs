@@ -120,7 +120,6 @@ struct ServerArgs {
 }
 
 /// Runs the command line. When invoked under the name of one of Apache's scripts, the binary behaves like that script.
-#[must_use]
 pub(crate) fn main() -> ExitCode {
     zkd_io::memory::address_space::divide_address_space();
     hidden_settings::hide_secrets_of_command_line();

@@ -9,73 +9,32 @@ use tracing::{Level, Metadata};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::{Context, Filter};
 
-/// The names of a module, which are also the beginnings of the names of all modules in it. The row with the longest match applies.
-struct Alias {
-    /// Its path in the source.
-    module: &'static str,
-    /// What the log calls it.
-    name: &'static str,
-    /// What earlier releases called it. A filter may still use these.
-    earlier: &'static [&'static str],
-}
-
-const fn alias(module: &'static str, name: &'static str, earlier: &'static [&'static str]) -> Alias {
-    Alias { module, name, earlier }
-}
-
+/// The path of a module in the source, and what the log calls it. That also applies to all modules in it.
 #[rustfmt::skip]
-const ALIASES: &[Alias] = &[
-    alias("zkd_core", "zkd", &[]),
-    alias("zkd_core::database::pipeline", "zkd::database::pipeline", &["zkd::pipeline"]),
-    alias("zkd_core::database::pipeline::client_connection", "zkd::database::pipeline::client_connection", &["zkd::pipeline::lane"]),
-    alias("zkd_core::database::pipeline::client_connection::authentication", "zkd::database::pipeline::client_connection::authentication", &["zkd::pipeline::lane::proving"]),
-    alias("zkd_core::files", "zkd::server::node", &[]),
-    alias("zkd_core::files::load", "zkd::database::storage::repair", &[]),
-    alias("zkd_core::files::purge", "zkd::operations::purge", &[]),
-    alias("zkd_core::replication::zab", "zkd::replication::zab", &["zkd::zab"]),
-    alias("zkd_core::replication::peer", "zkd::replication::peer", &["zkd::peer"]),
-    alias("zkd_core::replication::peer::database_loader", "zkd::replication::peer::database_loader", &["zkd::peer::restore"]),
-    alias("zkd_core::replication::peer::following::serving", "zkd::replication::peer::following::serving", &["zkd::peer::following::committing"]),
-    alias("zkd_core::replication::peer::leading::broadcast", "zkd::replication::peer::leading::broadcast", &["zkd::peer::leading::committing"]),
-    alias("zkd_core::replication::peer::learner_clients", "zkd::replication::peer::clients", &[]),
-    alias("zkd_core::replication::peer::learner_sync", "zkd::replication::peer::learner_sync", &["zkd::peer::synchronising"]),
-    alias("zkd_core::replication::peer::local_sessions", "zkd::replication::peer::local_sessions", &["zkd::peer::local"]),
-    alias("zkd_core::replication::peer::read_only", "zkd::replication::peer::read_only", &["zkd::peer::reading"]),
-    alias("zkd_core::replication::peer::state", "zkd::replication::peer::core", &[]),
-    alias("zkd_core::replication::peer::state::connections", "zkd::replication::peer::core::clients", &[]),
-    alias("zkd_core::replication::peer::state::divergence", "zkd::replication::peer::core::divergence", &["zkd::peer::known_committed"]),
-    alias("zkd_core::replication::peer::state::members", "zkd::replication::peer::core::members", &["zkd::peer::members"]),
-    alias("zkd_core::replication::peer::state::oracle", "zkd::replication::peer::core::oracle", &["zkd::peer::oracle"]),
-    alias("zkd_core::replication::peer::write_coordinator", "zkd::replication::peer::write_coordinator", &["zkd::peer::serving"]),
+const ALIASES: &[(&str, &str)] = &[
+    ("zkd_core", "zkd"),
+    ("zkd_core::files", "zkd::server::node"),
+    ("zkd_core::files::load", "zkd::database::storage::repair"),
+    ("zkd_core::files::purge", "zkd::operations::purge"),
+    ("zkd_core::replication::peer::learner_clients", "zkd::replication::peer::clients"),
+    ("zkd_core::replication::peer::state", "zkd::replication::peer::core"),
+    ("zkd_core::replication::peer::state::connections", "zkd::replication::peer::core::clients"),
 
-    alias("zkd_io", "zkd", &[]),
-    alias("zkd_io::disk::direct_io", "zkd::disk::direct_io", &["zkd::disk::direct"]),
-    alias("zkd_io::disk::real_disk", "zkd::disk::real_disk", &["zkd::disk::files"]),
-    alias("zkd_io::disk::real_log_file", "zkd::disk::real_log_file", &["zkd::disk::log_out"]),
-    alias("zkd_io::net::quorum_sasl", "zkd::net::quorum_sasl", &["zkd::net::sasl"]),
-    alias("zkd_io::security::kerberos", "zkd::security::kerberos", &["zkd::net::kerberos"]),
-    alias("zkd_io::security::tls", "zkd::security::tls", &["zkd::net::tls"]),
-    alias("zkd_io::sockets::resolve", "zkd::sockets::resolve", &["zkd::net::resolve"]),
-    alias("zkd_io::terminal::signals", "zkd::terminal::signals", &["zkd::cli::signals"]),
+    ("zkd_io", "zkd"),
 
-    alias("zkd_client", "zkd::client", &[]),
+    ("zkd_client", "zkd::client"),
 
-    alias("zkd_server", "zkd::server", &[]),
-    alias("zkd_server::admin", "zkd::server::admin", &["zkd::admin"]),
-    alias("zkd_server::node", "zkd::server::node", &["zkd::node"]),
-    alias("zkd_server::node::backup", "zkd::server::node", &[]),
-    alias("zkd_server::node::config", "zkd::server::node", &[]),
-    alias("zkd_server::node::files", "zkd::server::node", &[]),
-    alias("zkd_server::node::files::snapshot_writer", "zkd::server::node::snapshot_writer", &["zkd::node::snapshots"]),
-    alias("zkd_server::node::integrity", "zkd::server::node", &[]),
-    alias("zkd_server::node::memory", "zkd::server::node", &[]),
-    alias("zkd_server::node::ports", "zkd::server::node", &[]),
+    ("zkd_server", "zkd::server"),
+    ("zkd_server::node::backup", "zkd::server::node"),
+    ("zkd_server::node::config", "zkd::server::node"),
+    ("zkd_server::node::files", "zkd::server::node"),
+    ("zkd_server::node::integrity", "zkd::server::node"),
+    ("zkd_server::node::memory", "zkd::server::node"),
+    ("zkd_server::node::ports", "zkd::server::node"),
 
-    alias("zkd_tools", "zkd::tools", &[]),
-    alias("zkd_tools::apache", "zkd::apache", &[]),
-    alias("zkd_tools::backup", "zkd::tools::backup", &["zkd::cli::backup"]),
-    alias("zkd_tools::backup::store", "zkd::tools::backup::store", &["zkd::backup"]),
-    alias("zkd_tools::migrate", "zkd::apache::migrate", &[]),
+    ("zkd_tools", "zkd::tools"),
+    ("zkd_tools::apache", "zkd::apache"),
+    ("zkd_tools::migrate", "zkd::apache::migrate"),
 ];
 
 /// What follows `module` in `path`, if `path` is that module or lies in it.
@@ -84,24 +43,13 @@ pub(crate) fn below<'a>(path: &'a str, module: &str) -> Option<&'a str> {
     (rest.is_empty() || rest.starts_with("::")).then_some(rest)
 }
 
-/// Replaces the longest beginning of `path` that is the first part of one of `replacements` with its second part.
-fn replace_beginning(path: &str, replacements: impl Iterator<Item = (&'static str, &'static str)>) -> Cow<'_, str> {
-    let matches = replacements.filter_map(|(old, new)| Some((new, below(path, old)?)));
-    match matches.min_by_key(|(_, rest)| rest.len()) {
-        Some((new, rest)) => Cow::Owned(format!("{new}{rest}")),
-        None => Cow::Borrowed(path),
-    }
-}
-
-/// What the log calls the target of an event, which is usually the path of a module.
+/// What the log calls the target of an event, which is usually the path of a module. The row with the longest match applies.
 pub(crate) fn name_in_log(target: &str) -> Cow<'_, str> {
-    replace_beginning(target, ALIASES.iter().map(|alias| (alias.module, alias.name)))
-}
-
-/// A name in a filter, with an earlier release's name replaced by the present one.
-fn name_in_filter(written: &str) -> String {
-    let earlier = ALIASES.iter().flat_map(|alias| alias.earlier.iter().map(|earlier| (*earlier, alias.name)));
-    replace_beginning(written, earlier).into_owned()
+    let matches = ALIASES.iter().filter_map(|(module, name)| Some((name, below(target, module)?)));
+    match matches.min_by_key(|(_, rest)| rest.len()) {
+        Some((name, rest)) => Cow::Owned(format!("{name}{rest}")),
+        None => Cow::Borrowed(target),
+    }
 }
 
 /// Lets an event pass if its level is enabled for its name in the log.
@@ -118,7 +66,7 @@ impl LogFilter {
                 continue;
             }
             let (name, level) = directive.split_once('=').unwrap_or((directive, "trace"));
-            targets = targets.with_target(name_in_filter(name), level.parse().unwrap_or(LevelFilter::OFF));
+            targets = targets.with_target(name, level.parse().unwrap_or(LevelFilter::OFF));
         }
         Self(targets)
     }
@@ -151,25 +99,18 @@ mod tests {
     const LOG_FILES: &str = "zkd_server::node::files::log_files";
 
     #[test]
-    fn modules_have_the_names_of_0_5_0() {
+    fn modules_have_the_names_of_0_6_0() {
         for (module, name) in [
-            ("zkd_io::net::connection", "zkd::net::connection"),
-            ("zkd_core::replication::peer::state::held", "zkd::replication::peer::core::held"),
             ("zkd_core::replication::peer::state::connections", "zkd::replication::peer::core::clients"),
             (LOG_FILES, "zkd::server::node::log_files"),
-            ("zkd_server::node::autopurge::space_keeper", "zkd::server::node::autopurge::space_keeper"),
-            ("zkd_tools::backup::follow", "zkd::tools::backup::follow"),
-            ("zkd::cli::serve", "zkd::cli::serve"),
-            ("audit", "audit"),
-            ("zkd_iota", "zkd_iota"),
         ] {
             assert_eq!(name_in_log(module), name);
         }
     }
 
     #[test]
-    fn a_filter_may_use_the_name_of_any_release() {
-        for name in ["zkd", "zkd::server::node::log_files", "zkd::node", "zkd::node::log_files"] {
+    fn a_filter_names_a_module_or_one_around_it() {
+        for name in ["zkd", "zkd::server::node", "zkd::server::node::log_files"] {
             let filter = LogFilter::new(&format!("warn,{name}=debug"));
             assert!(filter.passes(LOG_FILES, Level::DEBUG), "{name}");
             assert!(!filter.passes(LOG_FILES, Level::TRACE), "{name}");
@@ -177,17 +118,9 @@ mod tests {
         }
     }
 
-    /// In 0.1.0, TLS was a part of `net`.
-    #[test]
-    fn an_earlier_name_does_not_widen_a_present_one() {
-        let tls = "zkd_io::security::tls::stream";
-        assert!(LogFilter::new("info,zkd::net=off").passes(tls, Level::WARN));
-        assert!(!LogFilter::new("info,zkd::net::tls=off").passes(tls, Level::WARN));
-    }
-
     #[test]
     fn the_longest_name_applies_and_then_the_last() {
-        let filter = LogFilter::new("zkd::node::log_files=2,zkd::server=off,zkd::server,error,info");
+        let filter = LogFilter::new("zkd::server::node::log_files=2,zkd::server=off,zkd::server,error,info");
         assert!(!filter.passes(LOG_FILES, Level::INFO));
         assert!(filter.passes(LOG_FILES, Level::WARN));
         assert!(filter.passes("zkd_server::reload", Level::TRACE));
@@ -199,9 +132,9 @@ mod tests {
     #[test]
     fn each_row_names_a_module() {
         let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        for alias in ALIASES {
-            let path = crates.join(alias.module.trim_start_matches("zkd_").replace("::", "/"));
-            assert!(path.is_dir() || path.with_extension("rs").is_file(), "{}", alias.module);
+        for (module, _) in ALIASES {
+            let path = crates.join(module.trim_start_matches("zkd_").replace("::", "/"));
+            assert!(path.is_dir() || path.with_extension("rs").is_file(), "{module}");
         }
     }
 }

@@ -12,7 +12,7 @@ use zkd_client::admin_api::overview::server_names;
 use zkd_client::admin_api::{
     Action, AdoptProtections, GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, UnsetSetting,
 };
-use zkd_core::config::{HIDDEN, Key, KeyDefault, SharedSettings, ValueContext, has_secret, key_value};
+use zkd_core::config::{HIDDEN, Key, KeyDefault, SharedSettings, ValueContext, key_value};
 use zkd_io::disk::replace_file;
 use zkd_io::terminal::safe_text::{Safe, json_document};
 use zkd_io::terminal::{print_error_line, print_text};
@@ -158,8 +158,8 @@ fn adopt(request: &AdoptProtections, member: Option<i64>, connect: &ConnectArgs)
         lines.extend(result.message.lines().map(|line| format!("{server}{line}")));
     }
     let changed = results.iter().any(|(_, result)| result.changed);
-    remote.finish(&serde_json::json!({ "message": lines.join("\n"), "changed": changed }))?;
-    Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let success = remote.finish(&serde_json::json!({ "message": lines.join("\n"), "changed": changed }))?;
+    Ok(if is_complete { success } else { ExitCode::FAILURE })
 }
 
 /// A value after the key may be a secret, so the error does not show it.
@@ -252,11 +252,7 @@ fn list(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
     let (lists, is_complete) = remote.ask_members(&remote.overview()?, None, &ListSettings { own: false })?;
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for (id, list) in lists {
-        for mut one in list.settings {
-            // 0.3.0 shows the hash in a rate limit.
-            one.value.take_if(|value| has_secret(&one.key, value));
-            // It adds nothing then, and would set this member apart from those of 0.4.0.
-            one.redacted.take_if(|redacted| redacted == HIDDEN);
+        for one in list.settings {
             all.entry(one).or_default().extend(id);
         }
     }

@@ -79,8 +79,8 @@ pub fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     let notes: String =
         notes.values().filter(|_| !is_even || lost > 0).map(|note| format!("{}\n", Safe(note))).collect();
     let message = format!("{}\n{notes}{verdict}", table(&rows, args.dry_run));
-    remote.finish(&json!({ "message": message, "even": is_even, "lost": lost, "members": rows }))?;
-    Ok(if is_even || args.dry_run && !has_failed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let success = remote.finish(&json!({ "message": message, "even": is_even, "lost": lost, "members": rows }))?;
+    Ok(if is_even || args.dry_run && !has_failed { success } else { ExitCode::FAILURE })
 }
 
 fn row(member: &Member, before: &Overview, after: &Overview) -> Value {

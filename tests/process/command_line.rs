@@ -1,4 +1,4 @@
-//! One grammar for all commands that talk to servers: any address, TLS, logins, JSON, and the spellings of earlier releases.
+//! One grammar for all commands that talk to servers: any address, TLS, logins and JSON.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -81,11 +81,8 @@ fn all_commands_have_the_same_options_and_hide_earlier_spellings() {
     for (name, help) in helps {
         let options: Vec<_> =
             help.lines().flat_map(|line| line.split_whitespace().take_while(|word| word.starts_with('-'))).collect();
-        for option in "--server --tls --cacert --cert --key --auth --auth-file --timeout --json".split(' ') {
+        for option in "--server --tls --cacert --cert --key --auth --auth-file --timeout --json --config".split(' ') {
             assert!(options.contains(&option), "zkd {name} lacks {option}");
-        }
-        for earlier in ["--admin", "--ca", "--timeout-ms"] {
-            assert!(!options.contains(&earlier), "zkd {name} shows {earlier}");
         }
     }
 }
@@ -124,7 +121,7 @@ fn each_kind_of_address_works_with_tls_only() {
         assert_eq!(json(run(&format!("backup {backups}")))["has_log"], true, "{place}");
         assert_eq!(json(run("top"))["ensemble"]["members"][0]["role"], "standalone", "{place}");
     }
-    refused(&run(&format!("backup {backups} --server https://{admin} --ca {ca}"), &[]), "certificate");
+    refused(&run(&format!("backup {backups} --server https://{admin} --cacert {ca}"), &[]), "certificate");
     refused(&run(&format!("top --server {client}"), &[]), "--cacert");
     refused(&run(&format!("export {client} --timeout 500ms"), &[]), "--cacert");
     refused(&run(&format!("bench --server {client}"), &[]), "--cacert");
@@ -167,11 +164,11 @@ fn logins_have_both_syntaxes_and_the_earlier_variable_of_backup() {
     refused(&run(&format!("bench --server {address} {SHORT_LOAD}"), &[]), "NoAuth");
     for login in ["digest ann:secret", "digest:ann:secret"] {
         fs::write(&file, format!("{login}\n")).expect("written");
-        succeed(&["backup", &backups, "--server", &format!("https://{admin}"), "--ca", &ca, "--auth", login]);
+        succeed(&["backup", &backups, "--server", &format!("https://{admin}"), "--cacert", &ca, "--auth", login]);
         printed(run(&format!("{backup} --auth-file {file}"), &[("ZKD_BACKUP_AUTH", "digest ann:wrong")]));
         printed(run(&backup, &[("ZKD_BACKUP_AUTH", login), ("ZKD_AUTH", "digest:bob:other")]));
         succeed(&["export", &address, "--auth", login]);
-        let bench = format!("bench --server {address} {SHORT_LOAD} --timeout-ms 9000 --seconds 1m");
+        let bench = format!("bench --server {address} {SHORT_LOAD} --session-timeout 9s --seconds 1m");
         printed(run(&bench, &[("ZKD_AUTH", login)]));
     }
 }

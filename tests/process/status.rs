@@ -76,7 +76,7 @@ fn ports_with_tls_are_recognised() {
     let file = server.config_file().with_file_name("client.cfg");
     std::fs::write(&file, stores("zookeeper.ssl")).expect("written");
     let (url, file) = (format!("https://{admin}"), file.display().to_string());
-    for options in [&["--client-configuration", &file][..], &["--client-configuration", &file, "--ca", &ca]] {
+    for options in [&["--client-configuration", &file][..], &["--client-configuration", &file, "--cacert", &ca]] {
         let (code, overview) = ask(&[&[&*url], options].concat());
         assert_eq!(code, 0, "a URL with https:// needs no zookeeper.client.secure: {overview}");
     }

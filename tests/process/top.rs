@@ -107,7 +107,8 @@ fn one_member_leads_to_the_clients_of_all() {
     succeed(&["status", "--wait", "60s", &admin]);
     let mut client = ensemble[Sid(3)].connect();
     client.create("/hot", "data").expect("created");
-    let json = while_hammering(&mut client, "/hot", || succeed(&["top", "--json", "--admin", &admin]));
+    let json =
+        while_hammering(&mut client, "/hot", || succeed(&["top", "--json", "--server", &format!("http://{admin}")]));
     let top: Value = serde_json::from_str(&json).expect("JSON");
     let all = &top["ensemble"];
     assert_eq!(all["clients"][0]["member"], 3, "{top}");
@@ -162,7 +163,7 @@ fn the_screen_fits_the_terminal_and_q_works_while_a_member_hangs() {
 #[test]
 fn ctrl_c_and_errors_restore_the_terminal() {
     let mut server = Server::standalone(ADMIN_SERVER);
-    let command = format!("'{}' top --admin {}", binary(), admin_address(&server));
+    let command = format!("'{}' top --server http://{}", binary(), admin_address(&server));
     let mut terminal = Terminal::run(&command);
     terminal.screen(24, &["standalone"]);
     terminal.press("\x03");

@@ -141,7 +141,6 @@ pub(super) fn member_info(view: &ServerView, reader: &PathReader) -> MemberInfo 
         backup,
         backup_source: backup_source(view),
         ports: Some(own_ports(view)),
-        has_groups: ensemble.is_some_and(|ensemble| !ensemble.is_majority()),
         observers: role_status.observers().map(|sid| sid.0).collect(),
         members: ensemble.map(|ensemble| known_members(view, &role_status, ensemble)).unwrap_or_default(),
         survives_failure: ensemble.is_some() && role_status.failures_tolerated() != Some(0),

@@ -46,7 +46,7 @@ pub use member_info::announce;
 pub use peers::Peers;
 pub use sampler::start_history;
 pub(crate) use settings_store::store_kept_settings;
-pub use system::{cpu_seconds, memory_pages};
+pub use system::{cpu_seconds, memory_sizes};
 pub use view::{EventLoopQueries, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK};
 
 /// The newest Apache ZooKeeper 3.9 that the tests compare zkd with, and zkd's own version.

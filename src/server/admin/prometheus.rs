@@ -10,7 +10,7 @@ use super::measurements::{
     MeasuredValues, SetGauge, SummarySet, learner_summaries, namespace_summaries, quotas_exceeded,
 };
 use super::path_reader::PathReader;
-use super::system::{cpu_seconds, descriptors, descriptors_max, memory_pages};
+use super::system::{cpu_seconds, descriptors, descriptors_max, memory_sizes};
 use super::view::ServerView;
 
 /// A metric with all its samples.
@@ -171,19 +171,18 @@ fn process(view: &ServerView) -> Vec<MetricFamily> {
             seconds,
         ));
     }
-    if let Some((virtual_pages, resident_pages)) = memory_pages() {
-        let bytes = |pages: u64| (pages * rustix::param::page_size() as u64) as f64;
+    if let Some((virtual_bytes, resident_bytes)) = memory_sizes() {
         families.push(family(
             "process_virtual_memory_bytes",
             "gauge",
             "Virtual memory size in bytes.",
-            bytes(virtual_pages),
+            virtual_bytes as f64,
         ));
         families.push(family(
             "process_resident_memory_bytes",
             "gauge",
             "Resident memory size in bytes.",
-            bytes(resident_pages),
+            resident_bytes as f64,
         ));
     }
     families

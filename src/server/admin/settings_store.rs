@@ -60,7 +60,7 @@ impl SettingsEdit {
                     Ok((edited, Some((place, history)))) => match store(&client, &place, &edited.new, &history) {
                         Ok(()) => break Ok(edited),
                         Err(error) => {
-                            sent = Some(edited).filter(|_| error.is(ErrorCode::CONNECTION_LOSS)).or(sent);
+                            sent = error.is(ErrorCode::CONNECTION_LOSS).then_some(edited).or(sent);
                             error
                         }
                     },

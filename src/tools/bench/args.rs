@@ -157,9 +157,6 @@ pub struct BenchArgs {
     /// Session timeout to request.
     #[arg(long, value_name = "DURATION", value_parser = values::seconds_or_duration, default_value = "30s")]
     session_timeout: Duration,
-    /// An earlier spelling of --session-timeout, in milliseconds.
-    #[arg(long, hide = true, conflicts_with = "session_timeout")]
-    timeout_ms: Option<i32>,
     /// floor: address to listen on. With --cert and --cacert, it serves mutual TLS.
     #[arg(long, default_value = "127.0.0.1:2181")]
     pub listen: SocketAddr,
@@ -261,7 +258,7 @@ impl BenchArgs {
 
     /// The session timeout to ask for.
     pub(super) fn session_timeout_ms(&self) -> i32 {
-        self.timeout_ms.unwrap_or_else(|| i32::try_from(self.session_timeout.as_millis()).unwrap_or(i32::MAX))
+        i32::try_from(self.session_timeout.as_millis()).unwrap_or(i32::MAX)
     }
 
     /// The routes of the connections: all servers in turn, then all of them again from the next source.

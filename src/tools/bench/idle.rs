@@ -34,7 +34,7 @@ async fn hold(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     let half_ms = args.session_timeout_ms() as u128 / 2;
     ensure!(
         opened.as_millis() < half_ms,
-        "opening the sessions took longer than half of --timeout-ms, so the first ones may have expired; raise --timeout-ms"
+        "opening the sessions took longer than half of --session-timeout, so the first ones may have expired; raise it"
     );
     // Scripts wait for this line, then examine the server.
     writeln!(std::io::stderr().lock(), "holding {} sessions", sessions.len())?;

@@ -5,8 +5,9 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
+use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use zkd_io::platform::read_kernel_file;
+use zkd_io::platform::process_stat;
 
 /// CPU time and memory of one or more processes.
 #[derive(Clone, Copy, Default, Debug)]
@@ -17,9 +18,6 @@ pub(super) struct ProcessUsage {
     pub(super) resident: u64,
 }
 
-/// Ticks in a second in `/proc/PID/stat`: USER_HZ of the kernel, which is 100 on every architecture that Rust supports.
-const TICKS_PER_SECOND: u64 = 100;
-
 impl ProcessUsage {
     /// The sum of these processes.
     ///
@@ -27,17 +25,10 @@ impl ProcessUsage {
     /// When one of them has ended.
     pub(super) fn of(pids: &[u32]) -> anyhow::Result<Self> {
         pids.iter().try_fold(Self::default(), |sum, pid| {
-            let one = Self::read(&pid.to_string()).with_context(|| format!("read the usage of process {pid}"))?;
-            Ok(Self { cpu: sum.cpu + one.cpu, resident: sum.resident + one.resident })
+            let stat = process_stat(pid).with_context(|| format!("read the usage of process {pid}"))?;
+            let cpu = Duration::from_millis((stat.utime + stat.stime) * 1000 / clock_ticks_per_second());
+            Ok(Self { cpu: sum.cpu + cpu, resident: sum.resident + stat.rss * page_size() as u64 })
         })
-    }
-
-    fn read(pid: &str) -> anyhow::Result<Self> {
-        let stat = read_kernel_file(format!("/proc/{pid}/stat"))?;
-        let status = read_kernel_file(format!("/proc/{pid}/status"))?;
-        let ticks = parse_ticks(&stat).context("its stat file has another format")?;
-        let resident = parse_resident(&status).context("its status file has another format")?;
-        Ok(Self { cpu: Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND), resident })
     }
 }
 
@@ -90,32 +81,12 @@ pub(super) fn raise_descriptors(connections: usize) -> anyhow::Result<()> {
     setrlimit(Resource::Nofile, Rlimit { current: Some(needed), ..limit }).context("raise the limit of open files")
 }
 
-/// The sum of utime and stime, fields 14 and 15. Field 2 is a name that may contain spaces, so fields are counted from its closing
-/// bracket.
-fn parse_ticks(stat: &str) -> Option<u64> {
-    let (_, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_ascii_whitespace().skip(11);
-    let user: u64 = fields.next()?.parse().ok()?;
-    let system: u64 = fields.next()?.parse().ok()?;
-    Some(user + system)
-}
-
-/// The value of VmRSS, in bytes.
-fn parse_resident(status: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kib * 1024)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_spaces_and_brackets_does_not_shift_the_fields() {
-        let stat = "12 (a (b) c) S 1 12 12 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 3 0 1 2 3";
-        assert_eq!(parse_ticks(stat), Some(300));
-        assert_eq!(parse_resident("Name:\tx\nVmRSS:\t    2048 kB\n"), Some(2 << 20));
+    fn the_usage_of_this_process_is_read() {
         assert!(ProcessUsage::of(&[std::process::id()]).unwrap().resident > 0);
         assert!(own_cpu_time().unwrap() > Duration::ZERO);
         assert!(thread_time(&[std::process::id()]).unwrap() > Duration::ZERO);

@@ -143,7 +143,7 @@ fn znodes_are_filled_and_sessions_held() {
     assert_eq!(fill.unwrap().get("znodes"), Some(2500.0));
     let real = args(&format!("fill --server {address} --shape real --znodes 500 --children 20 --depth 9"));
     assert_eq!(fill::fill(&real).unwrap().get("znodes"), Some(500.0));
-    let idle = args(&format!("idle --server {address} --connections 20 --seconds 0.2 --timeout-ms 300"));
+    let idle = args(&format!("idle --server {address} --connections 20 --seconds 0.2 --session-timeout 300ms"));
     assert!(idle::run(&idle).unwrap().get("pings").unwrap() >= 20.0);
     wait::run(&args(&format!("wait --server {address}"))).unwrap();
     assert_eq!(fill::clean(&args(&format!("clean --server {address}"))).unwrap().get("removed_znodes"), Some(1.0));

@@ -217,7 +217,7 @@ fn store(
     let id = &revoked.id;
     // A name can be forgotten and used again with another identity. That must not replace this entry.
     let key = format!("revokedClient.{name}.{:08x}", simd_adler32::adler32(&id.as_bytes()));
-    // The server refuses to shorten a revocation, but one before 0.5.0 does not. Repeating the stored one is no error either.
+    // The server refuses to shorten a revocation. A wider one does what was asked, so it is repeated instead.
     let settings = remote.act(member, &ListSettings { own: false })?.0.settings;
     let stored = settings.iter().find(|setting| setting.key == key);
     let stored = stored.and_then(|setting| RevokedIdentity::from_text(setting.value.as_ref()?));

@@ -69,15 +69,9 @@ pub struct ConnectArgs {
     /// Print JSON [env: ZKD_JSON]
     #[arg(long)]
     json: bool,
-    /// An earlier spelling of --server for a zoo.cfg.
-    #[arg(long, short, hide = true, value_name = "FILE")]
+    /// The same as --server with a zoo.cfg
+    #[arg(long, short, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// An earlier spelling of --server for an admin port.
-    #[arg(long, hide = true, value_name = "HOST:PORT")]
-    pub(crate) admin: Option<String>,
-    /// An earlier spelling of --cacert, which applies only to admin servers with HTTPS.
-    #[arg(long, hide = true, value_name = "FILE")]
-    ca: Option<PathBuf>,
     /// Settings that override those in a zoo.cfg.
     #[arg(skip)]
     pub(crate) overrides: Vec<(String, String)>,
@@ -166,12 +160,9 @@ impl ConnectArgs {
             },
             (None, None) => Connector::default(),
         };
-        if let Some(file) = &self.ca {
-            client.tls.trust_store = store("--ca", file);
-        }
         let has_stores =
             client.tls.outgoing_key_store().location.is_some() || client.tls.trust_store.location.is_some();
-        if self.ca.is_some() || has_stores && !security.has_tls() {
+        if has_stores && !security.has_tls() {
             let tls = ClientTls::new(&client.tls)?;
             client.warnings.extend_from_slice(tls.warnings());
             print_warnings(&mut client);
@@ -220,10 +211,8 @@ impl ConnectArgs {
     }
 
     fn named(&self) -> Vec<String> {
-        let admin = self.admin.iter().map(|address| format!("http://{address}"));
-        let named: Vec<_> = self.servers.iter().cloned().chain(admin).collect();
-        if !named.is_empty() || self.config.is_some() {
-            return named;
+        if !self.servers.is_empty() || self.config.is_some() {
+            return self.servers.clone();
         }
         // The file is read again for its other settings, which reports its errors. A pipe could be read only once.
         let file = self.client_file().filter(|file| file.is_file());

@@ -224,15 +224,7 @@ pub(crate) fn member_with_id(overview: &Overview, id: i64) -> anyhow::Result<&Me
 pub(crate) fn any_member(overview: &Overview, avoided: Option<i64>) -> anyhow::Result<&Member> {
     let rank = |member: &&Member| {
         let is_current = member.info.as_ref().is_some_and(|info| info.ports.is_some());
-        // 0.3.0 checks less, and takes damaged shared settings for none.
-        let is_careful = member.info.as_ref().is_some_and(|info| info.protections.is_some());
-        (
-            member.admin.is_some() && is_current,
-            member.serves(),
-            avoided.is_none() || member.id != avoided,
-            member.named,
-            is_careful,
-        )
+        (member.admin.is_some() && is_current, member.serves(), avoided.is_none() || member.id != avoided, member.named)
     };
     let answering = overview.members.iter().rev().filter(|member| member.info.is_some());
     answering.max_by_key(rank).ok_or_else(|| anyhow!("no server answers"))

@@ -56,8 +56,8 @@ pub(crate) fn run(args: &DrainArgs) -> anyhow::Result<ExitCode> {
     let overview = remote.overview()?;
     let DrainArgs { over, within, force, dry_run, .. } = *args;
     let (drained, json) = remote.act(member_with_id(&overview, id)?, &DrainMember { over, within, force, dry_run })?;
-    remote.finish(&json)?;
-    Ok(if dry_run || drained.may_stop { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let success = remote.finish(&json)?;
+    Ok(if dry_run || drained.may_stop { success } else { ExitCode::FAILURE })
 }
 
 #[derive(Debug, Args)]

@@ -30,8 +30,8 @@ fn intact_txns_behind_a_lost_block_are_kept() {
 
     let mut server = Server::standalone("preAllocSize=64\n");
     write(&server, "/before");
-    // A start brings the records of the last txn up to date.
-    server.kill();
+    // A stop and a start bring the records of the last txn up to date.
+    server.stop();
     server.start();
     let records = ["flushedZxid", "lastLoggedZxid", "committedZxid"].map(|name| database(&server).join(name));
     let flushed = records.each_ref().map(|file| fs::read(file).expect("read"));

@@ -5,7 +5,6 @@ mod ask;
 mod collect;
 mod differences;
 mod distrust;
-mod earlier_warnings;
 mod endpoint;
 mod enforcement;
 mod findings;
@@ -327,9 +326,6 @@ pub struct MemberInfo {
     /// Its own ports. Apache's servers and older releases do not report them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ports: Option<MemberPorts>,
-    /// Whether weights or groups decide about a quorum, rather than a majority.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub has_groups: bool,
     /// The members that this server knows.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<KnownMember>,
@@ -447,9 +443,9 @@ impl MemberInfo {
         self.notices.insert(text);
     }
 
-    /// The kind of one of its warnings or notices.
+    /// The kind of one of its warnings or notices. Without one, nothing shows that a restart is safe.
     fn kind_of(&self, text: &str) -> WarningKind {
-        self.warning_kinds.get(text).copied().unwrap_or_else(|| earlier_warnings::kind_of(text))
+        self.warning_kinds.get(text).copied().unwrap_or(WarningKind::EndangersRestart)
     }
 
     /// The notice that the other members would refuse its certificate, if it has one.

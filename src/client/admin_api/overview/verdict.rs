@@ -298,10 +298,7 @@ fn without_leader(members: &[Member], is_complete: bool) -> (Level, &'static str
     let is_voter = |member: &Member| member.voter || !is_complete;
     let is_known = |member: &Member| member.info.is_some() || member.absence == Absence::Down;
     // Any quorum would include one of these. That also holds for two voters with an oracle.
-    let mut could_be_quorum = tolerance(members, is_voter, is_known).is_none();
-    // zkd 0.2.0 does not tell its groups.
-    could_be_quorum |=
-        infos(members).any(|info| info.has_groups) && members.iter().any(|one| is_voter(one) && !is_known(one));
+    let could_be_quorum = tolerance(members, is_voter, is_known).is_none();
     if could_be_quorum || !is_complete && members.len() < 3 {
         let text = "Cannot tell whether writes are possible: the members that have not answered may have a quorum among themselves.";
         return (Level::Unknown, text);
@@ -680,10 +677,19 @@ mod tests {
     }
 
     #[test]
+    fn a_notice_without_a_kind_stops_a_rolling_restart() {
+        let mut members = ensemble(["follower", "leader", "follower"]);
+        members[0].info.as_mut().unwrap().notices.insert("has some trouble".to_owned());
+        assert_eq!(judge_named(&members, &[]).level, Level::Degraded);
+    }
+
+    #[test]
     fn the_findings_are_the_sentences_of_the_verdict() {
         let known = [1, 2, 3].map(|id| KnownMember { id, ..KnownMember::default() });
         let mut members = ensemble(["follower", "leader", "away"]);
-        members[0].info.as_mut().unwrap().notices.insert("has an expired certificate or CA".to_owned());
+        let info = members[0].info.as_mut().unwrap();
+        info.notices.insert("has an expired certificate or CA".to_owned());
+        info.warning_kinds.insert("has an expired certificate or CA".to_owned(), zkd_core::metrics::WarningKind::Other);
         let Assessment { summary, findings } = assess_named(&members, &known);
         let severities: Vec<_> = findings.iter().map(|finding| finding.severity).collect();
         assert_eq!(severities, [Severity::Failure, Severity::Warning, Severity::Notice]);

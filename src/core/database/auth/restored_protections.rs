@@ -140,16 +140,13 @@ impl ProtectionChoice<'_> {
     pub fn file(&self) -> Option<SavedSettings> {
         let newest = self.newest_of_source();
         let restored = &self.restored.settings;
-        let chosen;
-        let kept;
-        if self.prefers(newest) {
-            chosen = &newest.settings;
-            kept = keep_from_source(chosen, restored);
+        let (chosen, kept) = if self.prefers(newest) {
+            (&newest.settings, keep_from_source(&newest.settings, restored))
         } else {
-            chosen = self.staying().unwrap_or(restored);
+            let chosen = self.staying().unwrap_or(restored);
             let overruled = [&restored.history, &newest.settings.history];
-            kept = KeptProtections::new(&chosen.values, &chosen.history, &overruled);
-        }
+            (chosen, KeptProtections::new(&chosen.values, &chosen.history, &overruled))
+        };
         let file = SavedSettings { zxid: chosen.zxid, time_ms: chosen.time_ms, kept: Some(kept), ..restored.clone() };
         if file.superseding().is_some() { Some(file) } else { None }
     }

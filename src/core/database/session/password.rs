@@ -14,7 +14,7 @@ pub fn password(session: SessionId) -> [u8; PASSWORD_LENGTH] {
     const MASK: u64 = (1 << 48) - 1;
     let mut state = ((session.0 ^ SECRET) as u64 ^ MULTIPLIER) & MASK;
     let mut password = [0; PASSWORD_LENGTH];
-    for word in password.chunks_exact_mut(4) {
+    for word in password.as_chunks_mut::<4>().0 {
         state = state.wrapping_mul(MULTIPLIER).wrapping_add(0xB) & MASK;
         // Java's `nextBytes` takes each 32-bit number low byte first.
         let number = (state >> 16) as u32;

@@ -78,7 +78,8 @@ impl Script {
             "start-foreground" => self.start_foreground(&text),
             "stop" => self.stop(&text),
             "restart" => {
-                self.run_action("stop");
+                // As in Apache's script, a server that was not running is started too.
+                let _stopped = self.run_action("stop");
                 self.run_action("start")
             }
             "status" => status::run(&self.env, &text),

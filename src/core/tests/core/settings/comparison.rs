@@ -1,4 +1,4 @@
-//! Members of different releases compare their settings as texts. The expected texts are what a server of 0.3.0 reports in `info`.
+//! Members of different releases compare their settings as texts. The expected texts are what a server of 0.6.0 reports in `info`.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ fn assert_reports(config: &Config, to_all: &str, to_operators: &str) {
 }
 
 #[test]
-fn defaults_have_the_texts_of_0_3_0() {
+fn defaults_have_the_texts_of_0_6_0() {
     assert_reports(&config(""), DEFAULTS, DEFAULTS_FOR_OPERATORS);
     let other_spellings = "maxEphemeralsPerSession=-1\nlimitErrorCode=-8\nssl.clientIdentity=\nskipACL=true\n\
                            X509AuthenticationProvider.superUser=\nadmin.operators=";
@@ -37,7 +37,7 @@ fn defaults_have_the_texts_of_0_3_0() {
 }
 
 #[test]
-fn other_values_have_the_texts_of_0_3_0() {
+fn other_values_have_the_texts_of_0_6_0() {
     let lines = "tickTime=0x7d0\ninitLimit=+10\nsyncLimit=5\npeerTimeoutMs=700\nzookeeper.digest.enabled=FALSE\n\
         extendedTypesEnabled=True\nemulate353TTLNodes=true\ncloseSessionTxn.enabled=false\njute.maxbuffer=0x9fffff\n\
         reconfigEnabled=true\nlocalSessionsEnabled=true\nmaxEphemeralsPerSession=7\nlimitErrorCode=quota_exceeded\n\
