@@ -18,15 +18,14 @@ fn new_server() -> Server {
     Server::new(&format!("{ADMIN_SERVER}sharedSettings=true\nDigestAuthenticationProvider.superDigest={password}\n"))
 }
 
-/// A server answers `srvr` at once, but accepts sessions only after it has applied the shared settings.
-fn start(server: &mut Server) {
-    server.start();
-    eventually("a session", || Client::connect(server.client_address()).ok());
+/// A server refuses new sessions while it applies shared settings: at its start, and again when it has stored kept protections.
+fn connect(server: &Server) -> Client {
+    eventually("a session", || Client::connect(server.client_address()).ok())
 }
 
 /// The result of a read with this login. `NO_NODE` shows that no rule has refused it.
 fn read_as(server: &Server, login: &str, path: &str) -> Result<(), ErrorCode> {
-    let mut client = server.connect();
+    let mut client = connect(server);
     client.auth("digest", login)?;
     client.get(path).map(drop)
 }
@@ -47,7 +46,7 @@ fn assert_has_last_protections(server: &Server, recording: &Path) {
     ] {
         assert_eq!(is_refused(login, path), expected, "{}: is {login} refused at {path}?", recording.display());
     }
-    let removed_login = server.connect().auth("digest", "retired:secret");
+    let removed_login = connect(server).auth("digest", "retired:secret");
     assert_eq!(removed_login, Err(ErrorCode::AUTH_FAILED), "{}", recording.display());
     assert_lists(server, "enforceQuota true shared", recording);
 }
@@ -71,7 +70,7 @@ fn settings_apply_with_and_without_the_file() {
             if !keeps_file && file.exists() {
                 fs::remove_file(file).expect("removed");
             }
-            start(&mut server);
+            server.start();
             assert_has_last_protections(&server, &recording);
             assert_lists(&server, "maxCnxns 88 shared", &recording);
         }
@@ -88,7 +87,7 @@ fn a_restore_keeps_the_protections_in_the_file() {
         fs::create_dir(server.data_dir().join("version-2")).expect("a new directory");
         fs::copy(&recorded, server.data_dir().join(FILE)).expect("copied");
         succeed(&["restore", text_of(source.path()), "--config", text_of(&server.config_file()), "--force"]);
-        start(&mut server);
+        server.start();
         assert_has_last_protections(&server, &recorded);
     }
 }
@@ -101,7 +100,7 @@ fn protections_that_a_restore_has_kept_apply() {
         copy_directory(&recording, &server.data_dir());
         // The first start stores them in the database.
         for _ in 0..2 {
-            start(&mut server);
+            server.start();
             assert_has_last_protections(&server, &recording);
             assert_lists(&server, "maxCnxns 77 shared", &recording);
             server.stop();
