@@ -128,7 +128,7 @@ class Application:
     def hammer(self) -> None:
         self.client.exists("/app/hot")
 
-    def repeat(self, work: Any) -> "Application":
+    def repeat(self, work: Any) -> Application:
         def loop() -> None:
             try:
                 while not self.stopped.is_set():

@@ -46,7 +46,7 @@ class Application:
     def install(self) -> None:
         """Downloads packages, unless they are there."""
 
-    def play(self, run: "Run") -> None:
+    def play(self, run: Run) -> None:
         """What happens in a run: the system works while the ZooKeeper leader dies and every member restarts."""
         run.measure("ZooKeeper servers: time to start (s)", run.servers.start())
         began = time.monotonic()
@@ -64,16 +64,16 @@ class Application:
         run.measure("ZooKeeper servers: memory of the largest (MB)", run.servers.measure_memory() / 1e6)
         run.servers.check()
 
-    def start(self, run: "Run") -> None:
+    def start(self, run: Run) -> None:
         raise NotImplementedError
 
-    def work(self, run: "Run") -> None:
+    def work(self, run: Run) -> None:
         raise NotImplementedError
 
-    def exercise(self, run: "Run") -> None:
+    def exercise(self, run: Run) -> None:
         """More that happens while the work goes on. All ZooKeeper servers run."""
 
-    def check(self, run: "Run") -> None:
+    def check(self, run: Run) -> None:
         """Called when the work has been stopped. Everything still runs."""
 
 

@@ -43,7 +43,7 @@ LANGUAGES = {
     "python": ("%s.py", "pip install kazoo", None),
     "java": ("%s.java", "mvn -q dependency:copy-dependencies -DoutputDirectory=lib", "pom.xml"),
     "go": ("%s/main.go", "go build ./...", "go.sum"),
-    "node": ("%s.js", "npm install", "package.json"),
+    "node": ("%s.js", "node install.js", "package.json"),
     "c": ("%s.c", "apt install gcc libc6-dev libzookeeper-mt-dev", None),
     "rust": ("src/bin/%s.rs", "cargo build", "Cargo.lock"),
 }

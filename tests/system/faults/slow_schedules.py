@@ -70,7 +70,7 @@ class Result(NamedTuple):
     lost_connections: int
     expired_sessions: int
 
-    def is_worse_than(self, other: "Result") -> bool:
+    def is_worse_than(self, other: Result) -> bool:
         # A server that expires every session frees the lock early, and keeps no client.
         compared = 2 if self.expired_sessions < other.expired_sessions == 2 * SIZE else len(self)
         limits = [*(seconds + max(1, seconds / 5) for seconds in other[:3]), *other[3:]]

@@ -82,7 +82,7 @@ def check_lists(bugs: list[Bug]) -> None:
         sys.exit(f"expected that an empty history checks no promise and fails, got:\n{done.stdout}{done.stderr}")
 
 
-def run_check(binary: Path, bug_name: str, *options: str) -> "subprocess.CompletedProcess[str]":
+def run_check(binary: Path, bug_name: str, *options: str) -> subprocess.CompletedProcess[str]:
     environment = {**os.environ, VARIABLE: bug_name}
     if bug_name:
         environment["ZKD_TEST_WAIT_SECONDS"] = str(WAIT_SECONDS)

@@ -34,7 +34,7 @@ class Trend:
     error: float
 
     @staticmethod
-    def through(values: list[float]) -> "Trend":
+    def through(values: list[float]) -> Trend:
         cycles = range(len(values))
         slope, intercept = statistics.linear_regression(cycles, values)
         residuals = [value - (intercept + slope * cycle) for cycle, value in enumerate(values)]

@@ -31,7 +31,7 @@ def compile_java(directory, program):
 def compile_c(directory, program):
     """Compiles clients/c_client/<program>.c into this directory; returns the command that runs it, without arguments."""
     binary = os.path.join(directory, program)
-    subprocess.run(["gcc", "-std=gnu11", "-O1", "-Wall", "-Wextra", "-DTHREADED", "-o", binary,
+    subprocess.run(["gcc", "-std=gnu23", "-O1", "-Wall", "-Wextra", "-DTHREADED", "-o", binary,
                     os.path.join(HERE, "..", "clients", "c_client", program + ".c"), "-lzookeeper_mt", "-lpthread"], check=True)
     return [binary]
 

@@ -22,7 +22,7 @@ class S3Server:
         self.port = reserve_port()
         os.makedirs(os.path.join(self.directory, BUCKET))
 
-    def __enter__(self) -> "S3Server":
+    def __enter__(self) -> S3Server:
         cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
         program = os.path.join(cache, "zkd-tests", "s3s-fs", "bin", "s3s-fs")
         with open(self.directory + ".log", "wb") as log:
@@ -49,7 +49,7 @@ class Exchange(http.server.BaseHTTPRequestHandler):
 
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
-    server: "S3Proxy"
+    server: S3Proxy
 
     def do_GET(self) -> None:
         self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
@@ -110,7 +110,7 @@ class S3Proxy(http.server.ThreadingHTTPServer):
         self.rule: Callable[[Exchange], None] = Exchange.relay
         self.requests: list[str] = []
 
-    def __enter__(self) -> "S3Proxy":
+    def __enter__(self) -> S3Proxy:
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
         return self
 

@@ -99,7 +99,7 @@ class SteadyClients:
         self.latch_changes: int | None = None
         self.resources = contextlib.ExitStack()
 
-    def __enter__(self) -> "SteadyClients":
+    def __enter__(self) -> SteadyClients:
         with self.resources:
             directory = self.resources.enter_context(tempfile.TemporaryDirectory(prefix="zk-client-"))
             java, c = compile_java(directory, "SteadyClients"), compile_c(directory, "steady_client")

@@ -111,7 +111,7 @@ class InitEnsemble:
             if server.process is not None:
                 server.kill()
 
-    def __enter__(self) -> "InitEnsemble":
+    def __enter__(self) -> InitEnsemble:
         try:
             self.launch()
         except BaseException:

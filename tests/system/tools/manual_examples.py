@@ -85,7 +85,7 @@ def start_with_init(record: Record, lab: Lab) -> Reader:
     return reader
 
 
-def connect_client(reader: Reader, servers: str, command: str = "ls /") -> "subprocess.Popen[str]":
+def connect_client(reader: Reader, servers: str, command: str = "ls /") -> subprocess.Popen[str]:
     """Returns a client that has run a command, and keeps its session until the lab ends."""
     client = reader.host.start("env", *reader.variables, "zkd", "cli", "-quiet", "-server", servers,
                                stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -179,13 +179,13 @@ def is_admitted(reader: Reader, certificate: str, command: str = "config list") 
     return reader.host.sh(f"zkd {command} {options} &>/dev/null && echo admitted || true") == "admitted\n"
 
 
-def assert_keeps_session(client: "subprocess.Popen[str]", path: str) -> None:
+def assert_keeps_session(client: subprocess.Popen[str], path: str) -> None:
     """`path` is an ephemeral znode of this client."""
     output, _ = client.communicate("stat %s\n" % path)
     assert "ephemeralOwner" in output, output
 
 
-def replace_secrets(reader: Reader, client: "subprocess.Popen[str]") -> None:
+def replace_secrets(reader: Reader, client: subprocess.Popen[str]) -> None:
     """Between the two steps, the manual waits for as long as a client can take to reconnect. This waits until it has."""
     assert client.stdin and client.stdout
     run_steps(reader, "Replace the secrets", 1)

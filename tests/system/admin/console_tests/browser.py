@@ -75,13 +75,13 @@ class Consoles:
         self.problems: list[str] = []
         self.shared: Console | None = None
 
-    def of_alice(self, ensemble: Ensemble, place: str) -> "Console":
+    def of_alice(self, ensemble: Ensemble, place: str) -> Console:
         """The console of the first member. Tests share it, because a new one takes a second or two."""
         self.shared = self.shared or self.open(ensemble[1], ALICE, place)
         self.shared.go(place)
         return self.shared
 
-    def open(self, member: Member, login: tuple[str, str] | None = None, place: str = "/", scheme: str = "http", **options: Any) -> "Console":
+    def open(self, member: Member, login: tuple[str, str] | None = None, place: str = "/", scheme: str = "http", **options: Any) -> Console:
         settings: dict[str, Any] = {"viewport": DESKTOP, **options}
         page = self.browser.new_context(**settings).new_page()
         page.on("pageerror", lambda error: self.problems.append(str(error)))

@@ -36,7 +36,7 @@ class Trial(contextlib.ExitStack):
         with ThreadPoolExecutor(1 if one_at_a_time else len(self.applications)) as pool:
             list(pool.map(attempt, self.survivors))
 
-    def run(self, libraries: list[Library], disturb: Callable[["Trial"], None]) -> None:
+    def run(self, libraries: list[Library], disturb: Callable[[Trial], None]) -> None:
         with self:
             self.callback(lambda: self.cluster.kill(*self.cluster.running))
             try:

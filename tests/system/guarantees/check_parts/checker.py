@@ -45,7 +45,7 @@ class Verdict:
     like_apache: int
     examples: list[str]
 
-    def add(self, other: "Verdict") -> None:
+    def add(self, other: Verdict) -> None:
         self.cases += other.cases
         self.undecided += other.undecided
         self.violations += other.violations
@@ -66,7 +66,7 @@ class NoWrites(AssertionError):
 class Clients:
     """The running clients."""
 
-    def __init__(self, process: "subprocess.Popen[str]") -> None:
+    def __init__(self, process: subprocess.Popen[str]) -> None:
         assert process.stdin and process.stdout
         self.process, self.input, self.output = process, process.stdin, process.stdout
         self.read_count()

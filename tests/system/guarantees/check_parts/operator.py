@@ -22,7 +22,7 @@ class Operator:
                                         "admin.enableServer": "true", "admin.serverPort": str(admin_port),
                                         "DigestAuthenticationProvider.superDigest": digest_id(SUPERUSER)})
 
-    def attempt(self, *words: str) -> "subprocess.CompletedProcess[str]":
+    def attempt(self, *words: str) -> subprocess.CompletedProcess[str]:
         leader = self.ensemble.wait_for_roles()
         return subprocess.run([self.binary, *words, "--server", f"{leader.host}:{leader.port}", "--auth", f"digest:{SUPERUSER}"],
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120)

@@ -25,7 +25,7 @@ class Host:
         symbolic link with an absolute target, which would be looked up on this machine."""
         return self.root / Path("/home/reader", path).relative_to("/")
 
-    def start(self, *command: str, stdin: int, stdout: IO[Any] | int) -> "subprocess.Popen[str]":
+    def start(self, *command: str, stdin: int, stdout: IO[Any] | int) -> subprocess.Popen[str]:
         """Starts a command in a process group of its own. SIGINT to that group reaches only the command."""
         spaces = "/proc/%d/ns/" % self.lab_pid
         enter = ["env", "--ignore-signal=INT", "nsenter", "--pid=%spid_for_children" % spaces, "--mount=%smnt" % spaces]
@@ -57,7 +57,7 @@ class Lab:
     def __getitem__(self, name: str) -> Host:
         return self.hosts[name]
 
-    def __enter__(self) -> "Lab":
+    def __enter__(self) -> Lab:
         return self
 
     def __exit__(self, *_: object) -> None:
