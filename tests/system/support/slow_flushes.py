@@ -16,6 +16,8 @@ from pathlib import Path
 # From seccomp.h.
 ACT_ALLOW, ACT_NOTIFY, FLAG_CONTINUE = 0x7FFF0000, 0x7FC00000, 1
 NOTIFICATION_BYTES = 256
+# Not every build of Python has os.pidfd_open. The number is the same on x86-64 and arm64.
+SYS_PIDFD_OPEN = 434
 
 
 def set_delay(file: Path, each_seconds: float = 0, until: float = 0) -> None:
@@ -42,7 +44,8 @@ def main() -> None:
     for call in (b"fsync", b"fdatasync"):
         assert seccomp.seccomp_rule_add(rules, ACT_NOTIFY, seccomp.seccomp_syscall_resolve_name(call), 0) == 0
     assert seccomp.seccomp_load(rules) == 0, "this kernel has no seccomp notifications"
-    program = os.pidfd_open(os.getpid())
+    program = ctypes.CDLL(None).syscall(SYS_PIDFD_OPEN, os.getpid(), 0)
+    assert program >= 0, "this kernel has no pidfd_open"
     if os.fork() == 0:
         supervise(seccomp, seccomp.seccomp_notify_fd(rules), program, Path(sys.argv[1]))
     else:
