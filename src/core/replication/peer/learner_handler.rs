@@ -62,6 +62,8 @@ pub(super) struct LearnerHandler {
     pub(super) heard_at: Instant,
     /// Until when its silence is no sign of failure. See [`PeerState::excused_until`].
     pub(super) excused_until: Option<Instant>,
+    /// The epoch that it had accepted when it connected.
+    pub(super) accepted_epoch: Epoch,
     /// The history that it has reported when it accepted the epoch.
     pub(super) came_with: Option<StateSummary>,
     /// The last txn that it has acknowledged.
@@ -103,6 +105,7 @@ impl LearnerHandler {
         self.sid = self.accepted_id(self.claimed_sid, membership);
         self.is_observer = info.observer;
         self.features = info.features;
+        self.accepted_epoch = info.epoch;
         self.stage = LearnerStage::Introduced;
     }
 

@@ -266,6 +266,14 @@ impl Leader {
         Some(format!("{explanation}. {}", peer.losses.step_for(&loss)))
     }
 
+    /// A voter that cannot end the wait for missing writes, because it had accepted this epoch before it came.
+    pub(super) fn voter_that_needs_a_new_epoch(&self, peer: &PeerState) -> Option<Sid> {
+        let number = self.phase.epoch()?.number;
+        let left_out = self.learners.values().filter(|one| one.accepted_epoch == number && self.is_left_out(one));
+        let voter = left_out.filter_map(LearnerHandler::follower).find(|sid| peer.membership().is_voter(*sid))?;
+        self.missing_writes(peer).map(|_| voter)
+    }
+
     /// A voter with a newer history that has come while this leader waits for missing writes.
     pub(super) fn better_candidate(&self, peer: &PeerState) -> Option<Sid> {
         let LeaderPhase::Establishment(Establishment { own, .. }) = &self.phase else { return None };

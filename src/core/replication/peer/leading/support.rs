@@ -80,6 +80,9 @@ impl Leader {
         if let Some(Sid(id)) = self.better_candidate(peer) {
             return Err(Leave::because(format!("server {id} has newer data than this server")));
         }
+        if let Some(Sid(id)) = self.voter_that_needs_a_new_epoch(peer) {
+            return Err(Leave::because(format!("server {id} has accepted this epoch before, and needs a higher one")));
+        }
         let is_early = now.instant < self.elected_at + election.grace();
         let may_join = |sid| match self.learners.values().find(|learner| learner.sid == Some(sid)) {
             Some(learner) => !learner.is_observer() && !self.is_left_out(learner),
