@@ -153,6 +153,9 @@ fn explain_unknown_command(parsed: &Result<Cli, clap::Error>) -> Option<String> 
     let words: Vec<_> =
         hidden_settings::command_line().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
     let (first, rest) = words.split_first()?;
+    if let Some(text) = parsed.as_ref().err().and_then(unknown_command::explain_option) {
+        return Some(text);
+    }
     let wants_help = parsed.as_ref().is_err_and(|error| !error.use_stderr());
     if first == "backup" && !wants_help {
         return backup_location::explain(rest);

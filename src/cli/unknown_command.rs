@@ -4,6 +4,7 @@
 
 use std::path::Path;
 
+use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, CommandFactory};
 use zkd_core::config::FOUR_LETTER_WORDS;
 use zkd_core::shell_word::quoted;
@@ -28,6 +29,10 @@ const OTHER_NAMES: [(&str, &str); 11] = [
     ("ls2", "zkd cli ls -s"),
 ];
 
+/// Options for which the most similar name would be the wrong advice, each with the right one.
+const OTHER_OPTIONS: [(&str, &str); 2] =
+    [("--admin", "--server http://HOST:PORT"), ("--timeout-ms", "--session-timeout DURATION")];
+
 /// Commands of zkCli.sh that make sense only within its shell.
 const ONLY_IN_SHELL: [&str; 7] = ["addauth", "close", "connect", "history", "printwatches", "quit", "redo"];
 
@@ -38,6 +43,13 @@ pub(super) struct TypedWord<'a> {
     pub(super) arguments: &'a [String],
     /// Whether a server would take the word for its configuration file. Otherwise it would take it for its client port.
     pub(super) may_be_file: bool,
+}
+
+/// The error message for an unknown option; `None` if the parser's own is as good.
+pub(super) fn explain_option(error: &clap::Error) -> Option<String> {
+    let typed = error.get(ContextKind::InvalidArg)?.to_string();
+    let (_, meant) = OTHER_OPTIONS.iter().find(|(option, _)| *option == typed)?;
+    (error.kind() == ErrorKind::UnknownArgument).then(|| format!("there is no option {typed}; did you mean `{meant}`?"))
 }
 
 /// The error message for a word; `None` if a server can use the word, or has a better message.

@@ -108,7 +108,7 @@ fn start_and_serve(
     match serve(release, &settings, configured, kind, handlers) {
         Ok(signal) => ExitCode::from(signal.map_or(0, |signal| kind.status_after(signal))),
         Err(error) => {
-            tracing::error!("{error}");
+            tracing::error!("{}", zkd_core::config::abridged(&error.to_string()));
             ExitCode::from(error.exit_code())
         }
     }

@@ -107,3 +107,24 @@ fn data_under_both_spellings_get_a_warning_unless_one_is_a_link() {
     assert!(server.log().contains(&warning));
     assert_eq!(server.connect().get("/kept").expect("kept").0, "data");
 }
+
+#[test]
+fn data_under_the_name_that_0_6_0_read_are_not_passed_over() {
+    for (line, now, before) in
+        [("a\\uD83D\\uDE00", "a😀", "a\u{fffd}\u{fffd}"), ("a\u{a0}", "a\u{a0}", "a"), ("a\u{1a}", "a", "a\u{1a}")]
+    {
+        let mut server = server_with_data("dataDir", &format!("{before}/"));
+        configure(&server, format!("dataDir={line}\n").as_bytes());
+        // Apache has left data under the right name.
+        fs::create_dir_all(directory(&server, now).join("version-2")).expect("a new directory");
+        fs::write(directory(&server, now).join("version-2/log.1"), "").expect("a new file");
+        server.launch();
+        assert_eq!(server.wait_until_ended().code(), Some(2));
+        assert!(server.log().contains("which is how zkd 0.6.0 read that line"), "{line}");
+
+        configure(&server, format!("dataDir={before}/\n").as_bytes());
+        fs::remove_dir_all(directory(&server, now)).expect("removed");
+        server.start();
+        assert_eq!(server.connect().get("/kept").expect("kept").0, "data");
+    }
+}

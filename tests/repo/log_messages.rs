@@ -35,7 +35,7 @@ const PASSED_ON: [PassedOn; 6] = [
     },
     PassedOn {
         file: "src/server/process.rs",
-        message: "{error}",
+        message: "{}",
         page: "docs/operator-guide/troubleshooting.md",
         explanation: "## A server does not start",
     },

@@ -35,7 +35,7 @@ pub struct SettingChange {
 
 impl SettingChange {
     fn new(key: &str, old: Option<&str>, new: Option<&str>) -> Self {
-        let shown = |value: &str| without_secrets(key, value);
+        let shown = |value: &str| super::abridged(&without_secrets(key, value)).into_owned();
         Self { key: key.to_owned(), old: old.map(shown), new: new.map(shown) }
     }
 

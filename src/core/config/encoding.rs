@@ -14,6 +14,8 @@ pub fn text_of(bytes: &[u8]) -> String {
     if encoding == UTF_8 && str::from_utf8(bytes).is_err() {
         return encoding_rs::mem::decode_latin1(bytes).into_owned();
     }
+    // `echo >> FILE` leaves half a unit at the end of UTF-16.
+    let bytes = if encoding == UTF_8 { bytes } else { bytes.as_chunks::<2>().0.as_flattened() };
     encoding.decode_without_bom_handling(bytes).0.into_owned()
 }
 
@@ -69,10 +71,7 @@ mod tests {
         ] {
             assert_eq!(decode(&bytes), text, "{bytes:?}");
         }
-        assert_eq!(
-            (decode(b"").as_str(), decode(b"\0").as_str(), decode(b"\xff\xfea").as_str()),
-            ("", "\0", "\u{fffd}")
-        );
+        assert_eq!((decode(b"").as_str(), decode(b"\0").as_str(), decode(b"\xff\xfea").as_str()), ("", "\0", ""));
         assert!(is_unmarked_utf16(&little) && is_unmarked_utf16(&big) && !is_unmarked_utf16(b"a\0\0\0"));
     }
 

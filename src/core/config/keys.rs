@@ -20,6 +20,9 @@ const READ_BY_NO_SERVER: &[(&str, &str)] = &[
     ("traceFile", ""),
 ];
 
+/// After this many notes, an unknown key gets no suggestion: the search is slow, and such a file has no mere typos.
+const SUGGESTIONS_MAX: usize = 50;
+
 /// Apache's keys that have no effect in zkd: they configure Apache's threads and caches, the JVM, or clients. A `*` at the end
 /// matches every ending.
 pub const WITHOUT_EFFECT: &[&str] = &[
@@ -93,7 +96,7 @@ impl Key {
     /// # Errors
     /// Why there is no such key, and what may have been meant.
     pub fn typed(name: &str) -> Result<&'static Self, String> {
-        Self::find(name).ok_or_else(|| without_row(name, name).text)
+        Self::find(name).ok_or_else(|| without_row(name, name, true).text)
     }
 
     /// The spellings of the keys that `is_wanted` selects, in alphabetical order.
@@ -101,7 +104,7 @@ impl Key {
     pub fn names_of(is_wanted: impl Fn(&Self) -> bool) -> Vec<&'static str> {
         let mut names: Vec<_> =
             Self::all().filter(|key| is_wanted(key)).flat_map(|key| &key.names).map(String::as_str).collect();
-        names.sort_by_cached_key(|name| name.to_ascii_lowercase());
+        names.sort_by_key(|name| name.to_ascii_lowercase());
         names
     }
 
@@ -163,7 +166,8 @@ pub(super) fn apply(config: &mut Config, setting: &Setting) -> Result<Secret, Co
         }
     }
     if field(setting.name()).is_none()
-        && let WithoutRow { level: Some(level), kind, text } = without_row(setting.name(), &setting.key)
+        && let WithoutRow { level: Some(level), kind, text } =
+            without_row(setting.name(), &setting.key, config.notes.len() < SUGGESTIONS_MAX)
     {
         config.add_note(ConfigNote { level, kind, text: format!("{}: {text}", setting.place) });
     }
@@ -225,7 +229,7 @@ struct WithoutRow {
 }
 
 /// `typed` is the key with its prefix.
-fn without_row(name: &str, typed: &str) -> WithoutRow {
+fn without_row(name: &str, typed: &str, suggests: bool) -> WithoutRow {
     let known = |level, text| WithoutRow { level, kind: NoteKind::Other, text };
     if let Some(key) = Key::all().find(|key| key.misspelt == Some(name)) {
         return known(Some(NoteLevel::Warning), format!("{typed} has no effect; the right key is {}", key.name()));
@@ -239,8 +243,10 @@ fn without_row(name: &str, typed: &str) -> WithoutRow {
     }
     let similar = if name.to_ascii_lowercase().starts_with("server.") {
         Some("server.N, where N is the number in that server's myid")
-    } else {
+    } else if suggests {
         most_similar(name, Key::names_of(|_| true))
+    } else {
+        None
     };
     let hint = similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
     WithoutRow {

@@ -218,7 +218,7 @@ impl Setting {
         ConfigError::Value { place: self.place.clone(), key: self.key.clone(), value, expected }
     }
 
-    /// Finds quotes and comments inside the value. In other configuration formats they would not be part of it.
+    /// Finds quotes, comments and pasted spaces in the value. In other configuration formats they would not be part of it.
     fn quote_or_comment(&self) -> Option<&'static str> {
         let value = self.value.as_str();
         let is_quoted = |quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote);
@@ -229,6 +229,8 @@ impl Setting {
             Some("the quotes are part of the value; remove them")
         } else if value.split(" #").skip(1).any(is_comment) && !self.is_secret() {
             Some("the # and the text after it are part of the value; put comments on lines of their own")
+        } else if value.trim() != value {
+            Some("an invisible space such as U+00A0 at one end is part of the value; remove it unless it is meant")
         } else {
             None
         }

@@ -360,8 +360,7 @@ pub(super) fn most_similar<'a>(typed: &str, known: impl IntoIterator<Item = &'a 
     let folded = |text: &str| text.chars().take(64).collect::<String>().to_lowercase();
     let differences_max = (2 + typed.len() / 16).min(typed.len() / 3);
     let typed = folded(typed);
-    let is_near = |name: &&str| name.len().min(64).abs_diff(typed.chars().count()) <= differences_max;
-    let distances = known.into_iter().filter(is_near).map(|name| (strsim::osa_distance(&typed, &folded(name)), name));
+    let distances = known.into_iter().map(|name| (strsim::osa_distance(&typed, &folded(name)), name));
     distances.filter(|(distance, _)| *distance <= differences_max).min().map(|(_, name)| name)
 }
 

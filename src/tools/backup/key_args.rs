@@ -99,7 +99,7 @@ fn without_label(line: &str) -> &str {
 /// Calls `add` for each line that is not empty or a comment. There must be one.
 fn add_lines(text: &str, source: &str, mut add: impl FnMut(&str) -> Result<(), AgeKeyError>) -> anyhow::Result<()> {
     let mut is_empty = true;
-    for (number, line) in (1..).zip(text.lines()) {
+    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
         let key = line.split('#').next().unwrap_or_default().trim();
         if !key.is_empty() && !key.starts_with("age-keygen: ") {
             add(key).with_context(|| format!("{source}, line {number}"))?;

@@ -334,7 +334,13 @@ impl Tls {
 
 fn read(file: &ConfiguredFile, config: &StoreConfig, role: StoreRole) -> Result<Store, TlsError> {
     let passwords = match &config.password_file {
-        Some(file) => password::passwords_in(&read_file(file, PASSWORD_BYTES_MAX)?),
+        Some(file) => {
+            let bytes = read_file(file, PASSWORD_BYTES_MAX)?;
+            if zkd_core::config::is_unmarked_utf16(&bytes) {
+                return Err(TlsError::new(file, format!("it is {}", zkd_core::config::UNMARKED_UTF16)));
+            }
+            password::passwords_in(&bytes)
+        }
         None => vec![Zeroizing::new(config.password.0.clone())],
     };
     let bytes = read_file(file, FILE_BYTES_MAX)?;

@@ -10,7 +10,7 @@ use super::SecretBytes;
 /// made with the rest.
 pub(super) fn passwords_in(file: &[u8]) -> Vec<Zeroizing<String>> {
     let text = Zeroizing::new(text_of(file));
-    let clean = text.trim_end_matches(['\n', '\r']);
+    let clean = text.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']);
     let with_mark = str::from_utf8(file).unwrap_or(&text);
     let mut passwords = vec![Zeroizing::new(clean.to_owned())];
     for other in
