@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 use zkd_core::wire::ids::{SessionId, Zxid};
@@ -19,6 +19,7 @@ use zkd_core::wire::proto::{
     ConnectRequest, ConnectResponse, ErrorCode, EventType, OpCode, PASSWORD_LENGTH, ReplyHeader, WatcherType,
 };
 use zkd_io::security::tls::Stream;
+use zkd_io::sockets::connect::connect_any;
 use zkd_io::sockets::resolve::locate;
 
 use super::connection::{Connection, REPLY_BYTES_MAX, put_request};
@@ -564,23 +565,15 @@ async fn open(
     }
     let addresses = locate(host, port).await.map_err(ConnectionError::socket("look up the host"))?;
     security.prepare_login(host).await?;
-    let mut last = ConnectionError::Silent;
-    for address in addresses {
-        match timeout(time_limit, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => {
-                let opening = async {
-                    let stream = security.secure(stream, host).await?;
-                    let (mut connection, response) = Connection::open(stream, &request).await?;
-                    security.log_in(&mut connection, host).await?;
-                    Ok((connection, response))
-                };
-                return timeout(time_limit, opening).await.unwrap_or(Err(ConnectionError::Silent));
-            }
-            Ok(Err(error)) => last = ConnectionError::Socket { doing: "connect", error },
-            Err(_) => last = ConnectionError::Silent,
-        }
-    }
-    Err(last)
+    let connected = timeout(time_limit, connect_any(&addresses)).await.map_err(|_| ConnectionError::Silent)?;
+    let stream = connected.map_err(ConnectionError::socket("connect"))?;
+    let opening = async {
+        let stream = security.secure(stream, host).await?;
+        let (mut connection, response) = Connection::open(stream, &request).await?;
+        security.log_in(&mut connection, host).await?;
+        Ok((connection, response))
+    };
+    timeout(time_limit, opening).await.unwrap_or(Err(ConnectionError::Silent))
 }
 
 fn put_auth(out: &mut Vec<u8>, credentials: &AuthInfo) {

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
+use zkd_io::sockets::connect::connect_any;
 use zkd_io::sockets::resolve::locate;
 
 use super::Security;
@@ -33,7 +33,7 @@ pub(super) async fn find_writable(servers: Vec<(String, u16)>, security: Securit
 
 /// Sends the command `isro`, which only servers with a read-only mode answer. `None` if there is no response.
 async fn is_writable(host: &str, addresses: &[SocketAddr], security: &Security) -> Option<bool> {
-    let socket = TcpStream::connect(addresses).await.ok()?;
+    let socket = connect_any(addresses).await.ok()?;
     let mut stream = security.secure(socket, host).await.ok()?;
     stream.write_all(b"isro").await.ok()?;
     stream.flush().await.ok()?;

@@ -4,6 +4,8 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -12,6 +14,8 @@ use super::resolve::{no_address, resolve};
 
 /// Delay between connection attempts to successive addresses of a server.
 const HEAD_START: Duration = Duration::from_millis(100);
+/// The same for the addresses of one name, as RFC 8305 recommends.
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// Once one address has failed, the others have this long to answer: enough for one lost packet.
 const OTHERS_MAX: Duration = Duration::from_secs(2);
 
@@ -42,10 +46,10 @@ where
             }
             let mut resolved = resolve(address.clone()).await?;
             loop {
-                tokio::select! {
-                    connected = connect_to_one(resolved.clone(), time_limit) => return connected,
-                    new = new_addresses(&resolve, &address, &resolved) => resolved = new,
-                }
+                resolved = tokio::select! {
+                    connected = connect_any(&resolved) => return connected,
+                    new = new_addresses(&resolve, &address, &resolved) => new,
+                };
             }
         });
     }
@@ -87,18 +91,32 @@ where
     }
 }
 
-/// Tries the addresses of one name in turn. Each gets an equal share of `time_limit`.
-async fn connect_to_one(resolved: Vec<SocketAddr>, time_limit: Duration) -> io::Result<TcpStream> {
-    let time_limit = time_limit / u32::try_from(resolved.len().max(1)).unwrap_or(u32::MAX);
+/// Connects to one of the addresses of a name. The next attempt begins when one fails or is slow, so an address that a firewall
+/// drops does not take the caller's whole timeout.
+///
+/// # Errors
+/// The error of the last address that failed.
+pub async fn connect_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    let mut waiting = addresses.iter().copied();
+    let mut attempts = FuturesUnordered::new();
     let mut failure = no_address();
-    for address in resolved {
-        match timeout(time_limit, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => failure = error,
-            Err(late) => failure = late.into(),
+    loop {
+        attempts.extend(waiting.next().map(TcpStream::connect));
+        let ended = if waiting.len() > 0 {
+            let Ok(ended) = timeout(ATTEMPT_DELAY, attempts.next()).await else { continue };
+            ended
+        } else if failure.kind() == io::ErrorKind::ConnectionRefused {
+            // The host is up, so its other addresses would answer soon.
+            timeout(OTHERS_MAX, attempts.next()).await.unwrap_or(None)
+        } else {
+            attempts.next().await
+        };
+        match ended {
+            Some(Ok(stream)) => return Ok(stream),
+            Some(Err(error)) => failure = error,
+            None => return Err(failure),
         }
     }
-    Err(failure)
 }
 
 /// A socket that sends datagrams to `address`, and receives them only from there.
@@ -161,9 +179,8 @@ mod tests {
         assert_eq!(names.connect(&["zk1:2888"]).await.expect("connects"), new);
     }
 
-    #[tokio::test]
-    async fn a_name_is_resolved_again_while_its_address_does_not_answer() {
-        // The kernel ignores further connection attempts once the backlog is full.
+    /// The kernel ignores further connection attempts once the backlog is full.
+    async fn silent_address() -> (impl Sized, SocketAddr) {
         let silent = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
         silent.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("bound");
         silent.listen(0).expect("listens");
@@ -172,6 +189,24 @@ mod tests {
         while !waiting.iter().any(tokio::task::JoinHandle::is_finished) {
             tokio::task::yield_now().await;
         }
+        ((silent, waiting), old)
+    }
+
+    #[tokio::test]
+    async fn a_silent_address_only_delays_the_next_one() {
+        let (_silent, dropped) = silent_address().await;
+        let (_listener, alive) = listener().await;
+        for addresses in [[dropped, alive], [alive, dropped]] {
+            let connected = timeout(TIMEOUT / 2, connect_any(&addresses)).await.expect("in time");
+            assert_eq!(connected.and_then(|stream| stream.peer_addr()).expect("connects"), alive);
+        }
+        let failure = connect_any(&[dropped, free_address().await]).await.expect_err("nobody listens");
+        assert_eq!(failure.kind(), io::ErrorKind::ConnectionRefused);
+    }
+
+    #[tokio::test]
+    async fn a_name_is_resolved_again_while_its_address_does_not_answer() {
+        let (_silent, old) = silent_address().await;
         let (names, (_listener, new)) = (Names::default(), listener().await);
         names.set("zk1:2888", &[old]);
         let mut connecting = Box::pin(names.connect(&["zk1:2888"]));

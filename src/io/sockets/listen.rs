@@ -21,8 +21,12 @@ const OWN_NAME_CHECK: Duration = Duration::from_secs(5);
 /// # Errors
 /// The error of the last address.
 pub async fn listen_on(address: &str, backlog: i32) -> io::Result<TcpListener> {
+    listen_on_first(resolve(address.to_owned()).await?, backlog)
+}
+
+fn listen_on_first(addresses: Vec<SocketAddr>, backlog: i32) -> io::Result<TcpListener> {
     let mut failure = no_address();
-    for resolved in resolve(address.to_owned()).await? {
+    for resolved in addresses {
         match bind(resolved).and_then(|socket| listening(socket, backlog)) {
             Ok(listener) => return Ok(listener),
             Err(error) => failure = error,
@@ -59,7 +63,15 @@ pub(crate) async fn listen_for_servers(address: &str) -> io::Result<TcpListener>
             io::Error::new(kind, format!("{error}; {advice}"))
         }
     };
-    listen_on(address, BACKLOG).await.map_err(advise)
+    resolve(address.to_owned()).await.and_then(listen_for_other_hosts).map_err(advise)
+}
+
+/// Debian's /etc/hosts gives a host's own name the address 127.0.1.1, at which no other member can reach it.
+fn listen_for_other_hosts(mut addresses: Vec<SocketAddr>) -> io::Result<TcpListener> {
+    // Only within a family: the first address tells which one the members use.
+    let is_ipv4 = addresses.first().is_some_and(SocketAddr::is_ipv4);
+    addresses.sort_by_key(|address| (address.is_ipv4() != is_ipv4, address.ip().is_loopback()));
+    listen_on_first(addresses, BACKLOG)
 }
 
 /// Returns a new listener once `host:port` no longer resolves to `bound`, but to another address of this host. A host's name may
@@ -75,7 +87,7 @@ pub(crate) async fn listen_when_moved(address: &str, bound: SocketAddr) -> TcpLi
         let is_better =
             |new: &SocketAddr| new.ip() != bound.ip() && (bound.ip().is_loopback() || !new.ip().is_loopback());
         if found.iter().all(is_better)
-            && let Ok(listener) = listen_on(address, BACKLOG).await
+            && let Ok(listener) = listen_for_other_hosts(found)
         {
             return listener;
         }
@@ -159,6 +171,17 @@ pub(crate) mod tests {
         let taken = listener.local_addr().expect("has one").to_string();
         let taken = listen_for_servers(&taken).await.expect_err("taken").to_string();
         assert!(!taken.contains("quorumListenOnAllIPs"), "{taken}");
+    }
+
+    #[tokio::test]
+    async fn members_are_awaited_at_loopback_only_if_no_other_address_is_local() {
+        let chosen = |addresses: [&str; 2]| {
+            let listener = listen_for_other_hosts(addresses.map(|text| text.parse().expect("an address")).into());
+            listener.and_then(|listener| listener.local_addr()).expect("listens").ip().to_string()
+        };
+        assert_eq!(chosen(["127.0.1.1:0", "0.0.0.0:0"]), "0.0.0.0");
+        assert_eq!(chosen(["127.0.0.1:0", "192.0.2.1:0"]), "127.0.0.1");
+        assert_eq!(chosen(["127.0.0.1:0", "[::]:0"]), "127.0.0.1");
     }
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! Sockets by host name: DNS lookups, listening, and connecting to a host that has several addresses.
 
 pub(crate) mod caller_names;
-pub(crate) mod connect;
+pub mod connect;
 pub mod listen;
 pub mod local_peer;
 pub mod resolve;

@@ -117,7 +117,11 @@ fn with_port(found: io::Result<Vec<SocketAddr>>, name: &str, port: u16) -> io::R
 /// Asks the C library, which blocks unless `host` is an address. The result has the port 0, and keeps the interface of an address
 /// such as `fe80::1%eth0`.
 pub(super) fn look_up(host: &str) -> io::Result<Vec<SocketAddr>> {
-    let found: Vec<_> = (host.trim_matches(['[', ']']), 0).to_socket_addrs()?.collect();
+    let found: Vec<_> = match (host.trim_matches(['[', ']']), 0).to_socket_addrs() {
+        // As in Java, this name needs no line in /etc/hosts. It is the default of zkd's commands.
+        Err(_) if host.eq_ignore_ascii_case("localhost") => vec![(Ipv4Addr::LOCALHOST, 0).into()],
+        found => found?.collect(),
+    };
     if found.is_empty() { Err(no_address()) } else { Ok(found) }
 }
 

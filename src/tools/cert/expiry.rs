@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use jiff::Timestamp;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use zkd_io::security::tls::{ClientTls, EXPIRY_NOTICE_S, explain_for_user};
+use zkd_io::sockets::connect::connect_any;
 use zkd_io::sockets::resolve::locate;
 use zkd_io::terminal::print_text;
 use zkd_io::terminal::signals::runtime;
@@ -103,7 +103,7 @@ pub(super) fn check(root: &str, wait: Duration) -> anyhow::Result<ExitCode> {
 /// `None` if this port presents the server's latest certificate.
 async fn fault(tls: &ClientTls, server: &ServerRecord, port: u16) -> Option<String> {
     let addresses = locate(&server.host, port).await;
-    let handshake = async { tls.connect(TcpStream::connect(&*addresses?).await?, &server.host).await };
+    let handshake = async { tls.connect(connect_any(&addresses?).await?, &server.host).await };
     match timeout(HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok(stream)) => {
             let serial = stream.certificate_serial().unwrap_or_default();

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use zkd_core::replication::peer::Mode;
 use zkd_io::security::tls::{Stream, certificate_fault, explain_for_user, is_not_tls, is_refusal, is_tls_error};
+use zkd_io::sockets::connect::connect_any;
 use zkd_io::sockets::resolve::locate;
 
 use super::{Endpoint, MemberInfo, Route};
@@ -206,7 +206,7 @@ pub(crate) async fn addresses_of(host: &str, port: u16) -> Result<Vec<SocketAddr
 
 /// Connects, and makes the TLS handshake if the port needs one.
 pub(crate) async fn open(endpoint: &Endpoint, addresses: &[SocketAddr]) -> Result<Stream, NoResponse> {
-    let socket = TcpStream::connect(addresses).await.map_err(|error| match error.kind() {
+    let socket = connect_any(addresses).await.map_err(|error| match error.kind() {
         ErrorKind::ConnectionRefused => NoResponse::Refused,
         _ => NoResponse::Unreachable(reason(&error)),
     })?;
