@@ -147,6 +147,10 @@ fn assess(members: &[Member], is_complete: bool) -> Assessment {
                 "Healthy: all members are up. There is only one voter, so its failure would stop the service.",
             )
         }
+        (None, Some(leader)) if relies_on_silent_members(leader, members) => (
+            Level::Unknown,
+            "Cannot tell whether writes are possible: the leader's quorum depends on members that do not answer.",
+        ),
         (None, Some(leader)) if !survives(leader, members, |member| follows_unasked(member, leader)) => {
             (Level::AtRisk, "Writable, but one more failure would lose the quorum.")
         }
@@ -304,6 +308,14 @@ fn without_leader(members: &[Member], is_complete: bool) -> (Level, &'static str
         return (Level::Unknown, text);
     }
     (Level::Failed, "No quorum: writes are not possible.")
+}
+
+/// A leader goes on for `peerTimeoutMs` after its followers have frozen, but commits nothing.
+fn relies_on_silent_members(leader: &MemberInfo, members: &[Member]) -> bool {
+    let is_heard = |member: &Member| member.info.is_some() || follows_unasked(member, leader);
+    let is_in_quorum = |member: &Member| member.id.is_some_and(|id| leader.quorum.contains(&id));
+    let has_silent_follower = members.iter().any(|member| is_in_quorum(member) && !is_heard(member));
+    has_silent_follower && tolerance(members, |member| member.voter, is_heard).is_none()
 }
 
 /// Whether a member that could not be asked follows the leader.
@@ -674,6 +686,15 @@ mod tests {
         assert_eq!((level, text.contains("backup is overdue")), (Level::Degraded, true), "{text}");
         members[1].info.as_mut().unwrap().backup = backup(5, false);
         assert_eq!(judge_named(&members, &[]).text, "Healthy: all members are up.");
+    }
+
+    #[test]
+    fn writable_needs_a_quorum_that_answers() {
+        for (first, level) in [("follower", Level::AtRisk), ("away", Level::Unknown)] {
+            let mut members = ensemble([first, "leader", "away"]);
+            members[1].info.as_mut().unwrap().quorum = [1, 2, 3].into();
+            assert_eq!(judge_named(&members, &[]).level, level, "{first}");
+        }
     }
 
     #[test]
