@@ -111,7 +111,8 @@ impl FourLetterWords for FourLetterCommands {
             return WordResponse::Text(refusal);
         }
         // Probes take the mode in these two for a sign of service, and a member with a suspect tree has a role but takes no clients.
-        let is_withheld = [b"srvr", b"stat"].contains(&&word) && self.view.role_status.read().no_service.is_some();
+        let takes_no_clients = self.view.mode() != Mode::ReadOnly && self.view.role_status.read().no_service.is_some();
+        let is_withheld = takes_no_clients && [b"srvr", b"stat"].contains(&&word);
         if known.is_some() && !ALWAYS.contains(&&word) && (self.view.mode() == Mode::Looking || is_withheld) {
             let end = if &word == b"hash" { "" } else { "\n" };
             return WordResponse::Text(format!("{NOT_SERVING}{end}"));
