@@ -32,7 +32,7 @@ pub(crate) struct Storage {
     pub(crate) database: SharedDatabase,
     pub(crate) log: LogWriter,
     /// The log waits for space.
-    pub(super) log_full: bool,
+    pub(crate) log_full: bool,
     pub(super) snapshots: Vec<SnapshotJob>,
     /// The work on files that is under way, and what waits for it.
     pub(crate) file_queue: VecDeque<Output>,

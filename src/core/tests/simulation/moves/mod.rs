@@ -202,7 +202,9 @@ impl Site {
             Event::Restart(host) if self.hosts[host].should_run => self.start(host),
             Event::Restart(_) => {}
             Event::Remembered { host, boot, zxid, errors, companions } => {
-                if self.runs(host, boot) && self.hosts[host].volume.disk.errors() == errors {
+                // The record names only txns in the server's own log, and this one may still wait for space.
+                let is_logged = self.runs(host, boot) && !self.process(host).storage.log_full;
+                if is_logged && self.hosts[host].volume.disk.errors() == errors {
                     self.hosts[host].volume.descent.remembers_committed = zxid;
                     self.hosts[host].volume.descent.past.companions.extend(companions);
                     self.note_voters(host);
