@@ -156,8 +156,10 @@ impl World {
         let leader = self.invariants.leaders.newest().map(|(_, leader)| leader);
         for node in 0..self.servers.len() {
             let may_have_master = node >= self.plan.voters && self.plan.observer_masters;
+            // With `forceSnapshotSync`, the next leader would send its suspect tree to the restarted one.
+            let is_overwritten = self.plan.force_snapshot;
             let suspicion = self.servers[node].process.as_ref().and_then(|process| process.program.zkd()?.suspicion());
-            if let Some(suspicion) = suspicion.filter(|_| Some(node) == leader || may_have_master) {
+            if let Some(suspicion) = suspicion.filter(|_| Some(node) == leader || may_have_master || is_overwritten) {
                 // This step is only in the server's log.
                 let consent = Consent::read(&*self.disk(node), "initialize".to_owned(), Some(sid(node)));
                 self.accept_tree_of(node, &consent.expect("a disk that works").step_for(&suspicion.loss()));

@@ -430,8 +430,8 @@ impl Learner {
     /// HADDATA: the voters that have had data (rule L1 of docs/internals/replication.md). This server may know of more.
     fn take_voters_with_data(&mut self, peer: &mut PeerState, voters: Vec<(Sid, Zxid)>) {
         self.knows_voters_with_data = true;
-        // Having had a history without client writes is no loss.
-        if peer.provenance.state == HistoryState::Replaceable {
+        // Having had a history without client writes is no loss. A server that has joined no epoch can have the list of such a one.
+        if peer.provenance.state == HistoryState::Replaceable || peer.epochs.current == 0 {
             peer.losses.voters_with_data.clear();
         }
         peer.losses.voters_with_data.extend(voters);

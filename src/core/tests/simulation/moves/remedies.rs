@@ -140,7 +140,10 @@ impl Site {
             }
             let says = |site: &Self, words| members.iter().any(|host| site.complaint(*host).contains(words));
             // One loss after the other can lead in a circle. The other remedy that the servers name gives all the same data.
-            let recovers = attempt == REMEDIES_MAX && says(self, "`zkd recover`");
+            // The manual names it too, for a quorum that needs servers which are gone for good.
+            let misses_former_voters =
+                says(self, "there is no quorum without") && self.awaits_former_voter(group, members);
+            let recovers = attempt == REMEDIES_MAX && (says(self, "`zkd recover`") || misses_former_voters);
             if recovers || says(self, "cannot listen at the address in its entry") {
                 members.iter().for_each(|host| self.kill(*host));
                 members.iter().for_each(|host| self.install_files(*host, &Place::ZooCfg));
@@ -155,6 +158,13 @@ impl Site {
             }
         }
         panic!("[service] the operator has done what the servers say, but {}", self.describe(members));
+    }
+
+    /// Whether a member has taken a voter from its data that the operator has removed since.
+    fn awaits_former_voter(&self, group: usize, members: &[HostId]) -> bool {
+        let voters = self.groups[group].entries.voters();
+        let mut known = members.iter().filter_map(|host| self.hosts[*host].process.as_ref()?.membership.as_ref());
+        known.any(|membership| membership.committed().voters().any(|sid| !voters.contains(&sid)))
     }
 
     /// Gives up the data of a member that refuses its leader. Returns whether there is one.
