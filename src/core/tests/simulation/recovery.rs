@@ -11,7 +11,18 @@ use zkd_core::wire::ids::SessionId;
 
 use super::plan::sid;
 use super::schedule::{Event, ms};
+use super::support::disk::SimDisk;
 use super::world::{Phase, World};
+
+/// What the operator does for a server that may keep no more files.
+pub(crate) fn move_kept_files(disk: &SimDisk) {
+    for dir in [Dir::Snapshots, Dir::Logs] {
+        let names = disk.names(dir).unwrap_or_default();
+        for name in names.iter().filter(|name| name.starts_with("discarded.")) {
+            let _disk_is_full = disk.rename(dir, name, &format!("damaged.moved.{name}"));
+        }
+    }
+}
 
 impl World {
     /// Checks whether the current phase has reached its goal, and begins the next one.
@@ -75,12 +86,7 @@ impl World {
             if !is_told || self.phase == Phase::Faults || server.disk.risks_trouble() {
                 continue;
             }
-            for dir in [Dir::Snapshots, Dir::Logs] {
-                let names = server.disk.names(dir).unwrap_or_default();
-                for name in names.iter().filter(|name| name.starts_with("discarded.")) {
-                    let _disk_is_full = server.disk.rename(dir, name, &format!("damaged.moved.{name}"));
-                }
-            }
+            move_kept_files(&server.disk);
         }
     }
 

@@ -71,7 +71,10 @@ impl World {
         let boot = self.boot_of(node);
         let mut joiner = known.unwrap_or(Joiner { leader, epoch, boot, witnesses: BTreeSet::new(), deadline: None });
         joiner.witnesses.insert(*from);
-        if joiner.deadline.is_none() && self.has_reached_leader(&joiner) && !self.awaits_master(node) {
+        // Nobody tells a removed server that its candidate has given up.
+        let of_leader = self.invariants.role_status[leader].membership.as_ref();
+        let is_member = of_leader.is_some_and(|members| members.committed().server(sid(node)).is_some());
+        if joiner.deadline.is_none() && is_member && self.has_reached_leader(&joiner) && !self.awaits_master(node) {
             if self.has_old_connection(node, leader) {
                 self.rejoining.delayed.insert(node);
             }

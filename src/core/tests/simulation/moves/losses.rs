@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
+use zkd_core::database::storage::snapshot_files::list_snapshots;
+use zkd_core::files::survivors::is_recovered;
 use zkd_core::replication::peer::Mode;
 use zkd_core::wire::ids::{Sid, Zxid};
 
@@ -142,12 +144,24 @@ impl Site {
         }
     }
 
+    fn has_restore(&self) -> bool {
+        self.hosts.iter().any(|host| host.volume.descent.past.restored_in.is_some())
+    }
+
     /// A server begins to serve, under this leader if it is a learner.
     pub(super) fn check_consent(&mut self, host: HostId, leader: Option<HostId>) {
         let past = self.hosts[host].volume.descent.past.clone();
         let mut leaders_restore = self.hosts[leader.unwrap_or(host)].volume.descent.past.restored_in;
-        // A new member can get the restored data from a leader that fails before anybody serves.
-        if leaders_restore.is_none() && leader.is_none() && !past.has_other_voter {
+        // A member can get the restored data from a leader that fails before anybody serves.
+        let has_restored_snapshot = || {
+            let snapshots = list_snapshots(&self.hosts[host].volume.disk.copy()).unwrap_or_default();
+            snapshots.iter().any(|snapshot| is_recovered(snapshot.zxid))
+        };
+        if leaders_restore.is_none()
+            && leader.is_none()
+            && self.has_restore()
+            && (!past.has_other_voter || has_restored_snapshot())
+        {
             let has_same_data =
                 |other: &HostId| self.hosts[*other].process.is_some() && self.writes_at(*other) == self.writes_at(host);
             let same = (0..self.hosts.len()).filter(has_same_data);

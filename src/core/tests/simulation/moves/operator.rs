@@ -388,7 +388,9 @@ impl Site {
         let mut others = self.all_or_some(members);
         others.retain(|host| *host != alone);
         if self.is_careful {
-            // The manual requires that it has all txns of the others, and that it is the first to be back.
+            // The manual requires that it has all txns of the others, and that it is the first to be back. Apache members do not
+            // wait for it.
+            self.is_in_order &= !members.iter().any(|host| self.hosts[*host].runs_apache);
             self.calm_down();
             let last = |site: &Self, host: HostId| {
                 site.hosts[host].process.as_ref().map(|process| process.program.committed())

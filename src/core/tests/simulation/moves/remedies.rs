@@ -9,6 +9,7 @@ use super::Site;
 use super::files::ZOO_CFG;
 use super::host::HostId;
 use super::tools::Place;
+use crate::recovery::move_kept_files;
 use crate::schedule::{Us, ms};
 
 /// How long an ensemble without faults may take to serve. An Apache member waits out `initLimit` after an election that fails.
@@ -138,12 +139,17 @@ impl Site {
             if self.wait_until(PATIENCE, |site| site.all_serve(members)) {
                 return;
             }
+            for host in members.iter().filter(|host| self.complaint(**host).contains("discarded.* to a safe place")) {
+                move_kept_files(&self.hosts[*host].volume.disk);
+            }
             let says = |site: &Self, words| members.iter().any(|host| site.complaint(*host).contains(words));
             // One loss after the other can lead in a circle. The other remedy that the servers name gives all the same data.
             // The manual names it too, for a quorum that needs servers which are gone for good.
             let misses_former_voters =
                 says(self, "there is no quorum without") && self.awaits_former_voter(group, members);
-            let recovers = attempt == REMEDIES_MAX && (says(self, "`zkd recover`") || misses_former_voters);
+            // A status alternates between the stages of an attempt, so the operator watches it for a while.
+            let recovers = attempt == REMEDIES_MAX
+                && (misses_former_voters || self.wait_until(PATIENCE, |site| says(site, "`zkd recover`")));
             if recovers || says(self, "cannot listen at the address in its entry") {
                 members.iter().for_each(|host| self.kill(*host));
                 members.iter().for_each(|host| self.install_files(*host, &Place::ZooCfg));
