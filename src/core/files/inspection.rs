@@ -13,7 +13,7 @@ use super::obstacles::{Obstacle, SavedDatabase};
 use super::{FilesConfig, ServerDisk, StartError, VERSION_DIR, suspect_tree};
 use crate::database::pipeline::Database;
 use crate::database::storage::Dir;
-use crate::database::storage::consent::{Consent, Loss};
+use crate::database::storage::consent::{Consent, Loss, was_accepted};
 use crate::database::storage::epochs::is_epoch_of_restore;
 use crate::database::storage::flushed_zxid::last_recorded;
 use crate::database::storage::recovery::{Recovered, RecoveryError, RecoveryNote, RecoveryOptions};
@@ -188,7 +188,8 @@ impl<'a, D: ServerDisk> Inspector<'a, D> {
             return Ok(());
         };
         let loss = Loss(format!("any writes that the other members have after {last} in epoch {epoch}"));
-        if self.accept(&loss)? {
+        // The start that used the consent may have been refused for another loss, before it wrote anything.
+        if self.accept(&loss)? || was_accepted(self.disk, &loss)? {
             self.has_accepted_loss = true;
             return Ok(());
         }

@@ -93,6 +93,10 @@ impl NoService {
     }
 }
 
+/// Why a member waits whose kept files have reached their bound. Its disk need not be full.
+pub(super) const NO_ROOM_TO_KEEP: &str = "it has no room to keep transactions that the leader lacks; free some space in dataDir \
+    and dataLogDir, or move their version-2/discarded.* to a safe place";
+
 impl QuorumPeer {
     /// Reports that this server has no role.
     pub(super) fn report_looking(&mut self) {
@@ -129,11 +133,7 @@ impl QuorumPeer {
         let peer = &self.state;
         let refusal = self.no_service.refusal.as_ref();
         match &self.role {
-            _ if peer.disk_full && peer.losses.is_keeping_txns => {
-                "it has no room to keep transactions that the leader lacks; free some space in dataDir and dataLogDir, or move \
-                 their version-2/discarded.* to a safe place"
-                    .to_owned()
-            }
+            _ if peer.disk_full && peer.losses.is_keeping_txns => NO_ROOM_TO_KEEP.to_owned(),
             _ if peer.disk_full => "the disk of dataDir or dataLogDir is full; free some space on it".to_owned(),
             Role::Looking { .. } => {
                 let just_ended = self.no_service.ended_within(now, ANSWER_TIMEOUT);
@@ -145,16 +145,22 @@ impl QuorumPeer {
                 let has_given_way = self.no_service.ended_within(now, next_attempt).is_none();
                 let is_outdated = !has_quorum || (has_given_way && own_reason.is_some());
                 match (refusal, just_ended) {
-                    (None, _) if (has_quorum || just_ended.is_some()) && let Some(missing) = &self.no_service.missing_writes => missing.clone(),
+                    (None, _)
+                        if (has_quorum || just_ended.is_some())
+                            && let Some(missing) = &self.no_service.missing_writes =>
+                    {
+                        missing.clone()
+                    }
                     (Some(refusal), Some(_)) => refusal.clone(),
                     (Some(refusal), None) if !is_outdated => refusal.clone(),
                     (None, Some(ended)) => format!("a new leader election has started: {ended}"),
                     (_, None) => own_reason.unwrap_or_else(|| why_no_leader(peer, election)),
                 }
             }
-            Role::Leading(leading) => {
-                leading.why_writes_may_be_missing(peer).or_else(|| self.no_service.missing_writes.clone()).unwrap_or_else(|| why_no_followers(peer, leading))
-            }
+            Role::Leading(leading) => leading
+                .why_writes_may_be_missing(peer)
+                .or_else(|| self.no_service.missing_writes.clone())
+                .unwrap_or_else(|| why_no_followers(peer, leading)),
             Role::Following(following) => {
                 let leader = following.leader;
                 let sid = leader.0;

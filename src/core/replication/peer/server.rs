@@ -480,7 +480,12 @@ impl QuorumPeer {
         }
         self.state.database.write().timeline.interrupt();
         if full && matches!(self.role, Role::Leading(_) | Role::Following(_)) {
-            return Err(Leave::because("the disk of dataDir or dataLogDir is full"));
+            let reason = if self.state.losses.is_keeping_txns {
+                super::no_service::NO_ROOM_TO_KEEP
+            } else {
+                "the disk of dataDir or dataLogDir is full"
+            };
+            return Err(Leave::because(reason));
         }
         Ok(())
     }

@@ -145,7 +145,7 @@ impl World {
                 "[wrong tree] {} withholds a right tree",
                 self.name(node)
             );
-            self.accept_tree_of(node, &refusal);
+            if self.plan.force_snapshot { self.accept_tree() } else { self.accept_tree_of(node, &refusal) }
         }
     }
 

@@ -166,11 +166,10 @@ impl Site {
         panic!("[service] the operator has done what the servers say, but {}", self.describe(members));
     }
 
-    /// Whether a member has taken a voter from its data that the operator has removed since.
+    /// Whether a member has taken members from its data that the operator has removed or moved since.
     fn awaits_former_voter(&self, group: usize, members: &[HostId]) -> bool {
-        let voters = self.groups[group].entries.voters();
         let mut known = members.iter().filter_map(|host| self.hosts[*host].process.as_ref()?.membership.as_ref());
-        known.any(|membership| membership.committed().voters().any(|sid| !voters.contains(&sid)))
+        known.any(|membership| !self.groups[group].entries.are_in(membership.committed()))
     }
 
     /// Gives up the data of a member that refuses its leader. Returns whether there is one.
