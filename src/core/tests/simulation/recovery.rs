@@ -41,6 +41,10 @@ impl World {
             }
             Phase::Survival | Phase::Calm | Phase::Quiet if self.is_quorum_lost() => self.enter(Phase::Over),
             Phase::Survival => {
+                // Withheld trees wait for a comparison with all voters, or for the operator.
+                if self.hung_disk.is_some() {
+                    self.accept_withheld_trees();
+                }
                 if self.have_survivors_a_leader() {
                     self.end_faults();
                 }

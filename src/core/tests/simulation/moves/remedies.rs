@@ -145,8 +145,7 @@ impl Site {
             let says = |site: &Self, words| members.iter().any(|host| site.complaint(*host).contains(words));
             // One loss after the other can lead in a circle. The other remedy that the servers name gives all the same data.
             // The manual names it too, for a quorum that needs servers which are gone for good.
-            let misses_former_voters =
-                says(self, "there is no quorum without") && self.awaits_former_voter(group, members);
+            let misses_former_voters = self.awaits_former_voter(group, members);
             // A status alternates between the stages of an attempt, so the operator watches it for a while.
             let recovers = attempt == REMEDIES_MAX
                 && (misses_former_voters || self.wait_until(PATIENCE, |site| says(site, "`zkd recover`")));
