@@ -94,6 +94,8 @@ impl Plan {
         let Timing { init_limit, sync_limit, election, .. } = &mut self.timing;
         (*init_limit, *sync_limit) = ((*init_limit).max(3), (*sync_limit).max(if random.bool() { 2 } else { 8 }));
         election.finalize_wait = election.finalize_wait.max(Millis(self.latency * 6 / 1000));
+        // Otherwise a leader gives up before its followers have decided, even among Apache servers alone.
+        *init_limit = (*init_limit).max(u32::try_from(2 * election.finalize_wait.0 / self.tick_ms).unwrap_or(u32::MAX));
         election.resend_min = election.finalize_wait;
         election.resend_max = election.resend_max.max(election.finalize_wait);
     }
