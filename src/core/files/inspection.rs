@@ -180,6 +180,7 @@ impl<'a, D: ServerDisk> Inspector<'a, D> {
         database: &Database,
         last: Zxid,
         record: Option<&EnsembleRecord>,
+        differs_since: Option<Zxid>,
     ) -> Result<(), StartError> {
         if self.config.is_member() {
             return Ok(());
@@ -188,8 +189,11 @@ impl<'a, D: ServerDisk> Inspector<'a, D> {
             return Ok(());
         };
         let loss = Loss(format!("any writes that the other members have after {last} in epoch {epoch}"));
-        // The start that used the consent may have been refused for another loss, before it wrote anything.
-        if self.accept(&loss)? || was_accepted(self.disk, &loss)? {
+        // The start that used the consent may have been refused for its tree. The step for that continues the same attempt.
+        let found = differs_since.map(|since| Suspicion { since, is_certain: true });
+        let accepts_tree =
+            suspect_tree::read(self.disk)?.or(found).is_some_and(|tree| self.consent.accepts(&tree.loss()));
+        if self.accept(&loss)? || (accepts_tree && was_accepted(self.disk, &loss)?) {
             self.has_accepted_loss = true;
             return Ok(());
         }

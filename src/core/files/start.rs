@@ -108,7 +108,7 @@ impl<D: SharedDisk> ServerFiles<D> {
         let differs_since = loader.differs_since();
         let (database, history) = loader.finish(Arc::clone(&config.auth));
         let last = recovered.last_zxid;
-        inspector.refuse_member_data(&database, last, record.as_ref())?;
+        inspector.refuse_member_data(&database, last, record.as_ref(), differs_since)?;
         // This comes before any snapshot, which would hide the mismatch.
         let suspicion = inspector.check_tree(differs_since, record.as_mut())?;
         if let Some(suspicion) = suspicion {
