@@ -28,6 +28,10 @@ fn a_standalone_server_without_its_log_starts_only_after_the_operator_accepts_th
     let mut client = server.connect();
     assert_eq!(client.get("/a").expect("still there").0, "1");
     client.create("/b", "").expect("created");
+    // No write waits for the record in dataDir, and only that can show the loss.
+    let zxid = format!("{:016x}", client.get("/b").expect("there").1.czxid);
+    let record = server.data_dir().join("version-2/committedZxid");
+    eventually("it is recorded", || fs::read_to_string(&record).ok().filter(|text| text.contains(&zxid)));
     server.kill();
 
     server.configure("dataLogDir=other\n");
