@@ -95,7 +95,7 @@ where
 /// drops does not take the caller's whole timeout.
 ///
 /// # Errors
-/// The error of the last address that failed.
+/// The error of the last address that failed. It is a refusal only if no attempt is still waiting.
 pub async fn connect_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let mut waiting = addresses.iter().copied();
     let mut attempts = FuturesUnordered::new();
@@ -106,8 +106,8 @@ pub async fn connect_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
             let Ok(ended) = timeout(ATTEMPT_DELAY, attempts.next()).await else { continue };
             ended
         } else if failure.kind() == io::ErrorKind::ConnectionRefused {
-            // The host is up, so its other addresses would answer soon.
-            timeout(OTHERS_MAX, attempts.next()).await.unwrap_or(None)
+            // The host is up, so its other addresses would answer soon. If they do not, that is no proof that the server is down.
+            timeout(OTHERS_MAX, attempts.next()).await?
         } else {
             attempts.next().await
         };
@@ -200,7 +200,9 @@ mod tests {
             let connected = timeout(TIMEOUT / 2, connect_any(&addresses)).await.expect("in time");
             assert_eq!(connected.and_then(|stream| stream.peer_addr()).expect("connects"), alive);
         }
-        let failure = connect_any(&[dropped, free_address().await]).await.expect_err("nobody listens");
+        let failure = connect_any(&[dropped, free_address().await]).await.expect_err("nobody answers");
+        assert_eq!(failure.kind(), io::ErrorKind::TimedOut, "the server may be behind the slow address");
+        let failure = connect_any(&[free_address().await, free_address().await]).await.expect_err("nobody listens");
         assert_eq!(failure.kind(), io::ErrorKind::ConnectionRefused);
     }
 
