@@ -46,6 +46,7 @@ mod init_files;
 mod keytabs;
 mod large_reports;
 mod leader_move;
+mod links;
 mod losses;
 mod members;
 mod members_with_tls;

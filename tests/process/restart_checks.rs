@@ -60,6 +60,7 @@ fn a_change_of_the_ca_raises_an_alarm_only_if_it_misses_a_host() {
     expect(&at, &["drain", "3", "--dry-run"], 1, "could not connect to servers 1, 2");
 
     renew(missed, &new);
+    eventually("the links pass their next tests", || (status(first).0 == Some(0)).then_some(()));
     assert_no_alarm(first);
     reload(missed, "ca.pem", &new.certificate());
     assert_no_alarm(first);

@@ -28,8 +28,8 @@ impl ReplicationLag {
         *self.0.lock() = None;
     }
 
-    /// How long the leader's commits take to get here, at most. `None` unless this server follows a leader that returns heartbeats,
-    /// which Apache does not.
+    /// How long the leader's commits take to get here, at most. `None` without a leader. Apache returns no heartbeats, so under
+    /// such a leader the syncs stand in that a server sends while it has clients.
     #[must_use]
     pub fn at(&self, now: Instant) -> Option<Millis> {
         let last = (*self.0.lock())?;

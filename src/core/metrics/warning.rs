@@ -46,6 +46,8 @@ pub enum Warning {
     RefusedByServers { reason: String },
     UntrustedByServers { servers: String },
     DistrustsServers { servers: String },
+    UnreachableFromServers { servers: String, reason: String },
+    CannotReachServers { servers: String, reason: String },
     NeedsRevocationHost { reason: String },
     RefusedByClients { reason: String },
     RevokedCertificate,
@@ -197,6 +199,14 @@ impl Warning {
             Self::UntrustedByServers { servers } => format!(
                 "cannot reconnect to {servers}, where the CA of its certificate is not trusted: give it a new certificate, or \
                  correct the ssl.quorum trust stores there"
+            ),
+            Self::UnreachableFromServers { servers, reason } => format!(
+                "gets no new connections from {servers} ({reason}), which an election needs: check the firewalls, and the address \
+                 in its server.N entry"
+            ),
+            Self::CannotReachServers { servers, reason } => format!(
+                "cannot make new connections to {servers} ({reason}), which an election needs: check the firewalls, and its \
+                 server.N entries"
             ),
             Self::DistrustsServers { servers } => format!(
                 "cannot reconnect to {servers}, because it does not trust the CA of the certificates there: correct its \

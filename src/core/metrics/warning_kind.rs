@@ -70,7 +70,9 @@ impl Warning {
             Self::DistrustsOwnCertificate
             | Self::RefusedByServers { .. }
             | Self::UntrustedByServers { .. }
-            | Self::DistrustsServers { .. } => WarningKind::CannotReconnect,
+            | Self::DistrustsServers { .. }
+            | Self::UnreachableFromServers { .. }
+            | Self::CannotReachServers { .. } => WarningKind::CannotReconnect,
             Self::RevokedCertificate => WarningKind::Revoked,
             Self::Displaced { .. }
             | Self::MissingFile { .. }

@@ -16,6 +16,10 @@ pub struct MemberState {
     pub serves: bool,
     /// Whether its event loop or its log has stopped making progress.
     pub hangs: bool,
+    /// Whether it keeps its role although its leader, or its quorum, is silent.
+    pub is_cut_off: bool,
+    /// Whether it is so far behind its leader that clients may lose their sessions there.
+    pub lags: bool,
     /// Whether its log waits for space.
     pub disk_full: bool,
     /// Whether an operator has drained it.
@@ -34,12 +38,16 @@ pub enum Trouble {
     Hangs,
     #[error("has no leader")]
     NoLeader,
+    #[error("is cut off from its quorum")]
+    CutOff,
     #[error("has a full disk")]
     DiskFull,
     #[error("is draining")]
     Draining,
     #[error("does not serve clients")]
     RefusesClients,
+    #[error("lags behind its leader")]
+    Lags,
 }
 
 impl MemberState {
@@ -48,9 +56,11 @@ impl MemberState {
         let all = [
             (self.hangs, Trouble::Hangs),
             (!self.mode.has_quorum(), Trouble::NoLeader),
+            (self.is_cut_off, Trouble::CutOff),
             (self.disk_full, Trouble::DiskFull),
             (self.draining, Trouble::Draining),
             (!self.serves, Trouble::RefusesClients),
+            (self.lags, Trouble::Lags),
         ];
         all.into_iter().filter_map(|(holds, trouble)| holds.then_some(trouble))
     }
@@ -80,7 +90,7 @@ impl MemberState {
     /// Why it is not ready. A leader that refuses clients is ready, or a rolling restart would wait for it forever.
     pub fn unready(self) -> impl Iterator<Item = Trouble> {
         let least = if self.drain_paused { Trouble::DiskFull } else { Trouble::Draining };
-        self.troubles().filter(move |trouble| *trouble <= least)
+        self.troubles().filter(move |trouble| *trouble <= least || *trouble == Trouble::Lags)
     }
 }
 
@@ -128,11 +138,12 @@ impl RoleStatus {
         self.learners.iter().filter(|learner| learner.observer && learner.synced).filter_map(|learner| learner.sid)
     }
 
-    /// On a leader: [`failures_tolerated`] by its quorum.
+    /// On a leader: [`failures_tolerated`] by those of its quorum to which it could connect after an election.
     #[must_use]
     pub fn failures_tolerated(&self) -> Option<usize> {
         let (membership, quorum) = (self.membership.as_ref().filter(|_| self.mode == Mode::Leader)?, self.quorum());
-        Some(failures_tolerated(membership.configurations(), |sid| quorum.contains(&sid)).unwrap_or(0))
+        let is_up = |sid| quorum.contains(&sid) && self.link_failure(sid).is_none();
+        Some(failures_tolerated(membership.configurations(), is_up).unwrap_or(0))
     }
 }
 
@@ -147,7 +158,7 @@ pub struct Liveness {
     pub observing: BTreeSet<Sid>,
     /// The servers that have responded.
     pub states: BTreeMap<Sid, MemberState>,
-    /// Those of them whose certificates the others would refuse. They drop out at the next election.
+    /// Those of them that could not reconnect to the others, because of a certificate or the network. They drop out at the next election.
     pub refused: BTreeSet<Sid>,
 }
 
@@ -219,22 +230,33 @@ mod tests {
 
     fn all_states() -> Vec<MemberState> {
         let with_flags = |mode| {
-            (0..32).map(move |bits| {
-                let [serves, hangs, disk_full, draining, drain_paused] = [0, 1, 2, 3, 4].map(|at| bits >> at & 1 == 1);
-                MemberState { mode, serves, hangs, disk_full, draining, drain_paused, zxid: Zxid::ZERO }
+            (0..128).map(move |bits| {
+                let [serves, hangs, is_cut_off, lags, disk_full, draining, drain_paused] =
+                    std::array::from_fn(|at| bits >> at & 1 == 1);
+                MemberState {
+                    mode,
+                    serves,
+                    hangs,
+                    is_cut_off,
+                    lags,
+                    disk_full,
+                    draining,
+                    drain_paused,
+                    zxid: Zxid::ZERO,
+                }
             })
         };
         [Mode::Leader, Mode::Follower, Mode::Looking, Mode::ReadOnly].into_iter().flat_map(with_flags).collect()
     }
 
     fn is_sound(state: MemberState) -> bool {
-        matches!(state.mode, Mode::Leader | Mode::Follower) && !state.hangs && !state.disk_full
+        matches!(state.mode, Mode::Leader | Mode::Follower) && !state.hangs && !state.is_cut_off && !state.disk_full
     }
 
     #[test]
     fn a_member_is_ready_unless_it_fails_or_sends_clients_away() {
         for state in all_states() {
-            let expected = is_sound(state) && (!state.draining || state.drain_paused);
+            let expected = is_sound(state) && !state.lags && (!state.draining || state.drain_paused);
             assert_eq!(state.unready().next().is_none(), expected, "{state:?}");
         }
     }
@@ -242,7 +264,7 @@ mod tests {
     #[test]
     fn one_of_three_may_stop_only_if_both_others_stay_and_can_take_its_clients() {
         let membership = Membership::settled(ensemble(3, ""));
-        let states: Vec<_> = all_states().into_iter().map(Some).chain([None]).collect();
+        let states: Vec<_> = all_states().into_iter().filter(|state| !state.lags).map(Some).chain([None]).collect();
         for others in states.iter().flat_map(|first| states.iter().map(move |second| [*first, *second])) {
             for serves in [false, true] {
                 let own = MemberState { mode: Mode::Leader, serves, ..MemberState::default() };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -12,7 +12,7 @@ use zkd_core::replication::zab::{Ensemble, Membership, Proof, Standing};
 use zkd_core::wire::ids::Sid;
 
 use crate::security::tls::PeerCertificate;
-use crate::sockets::resolve::has_cached_address;
+use crate::sockets::resolve::{cached_addresses, has_cached_address};
 
 /// How many different ids may connect that are in no configuration. Each id takes memory until the process ends.
 const STRANGERS_MAX: usize = 1024;
@@ -169,6 +169,18 @@ impl EnsembleAddresses {
     #[must_use]
     pub fn own_election(&self) -> Vec<String> {
         self.known.read().own.iter().flat_map(|own| addresses_at(own, |address| address.election_port)).collect()
+    }
+
+    /// The IP addresses of this server's entry, from which it calls the others if it can.
+    pub(super) fn sources(&self) -> Vec<SocketAddr> {
+        let known = self.known.read();
+        let own = known.own.iter().flat_map(|own| &own.addresses);
+        own.flat_map(|address| cached_addresses(&address.host)).collect()
+    }
+
+    /// The active configuration.
+    pub(super) fn members(&self) -> Ensemble {
+        self.known.read().membership.committed().clone()
     }
 
     /// The addresses at which this server listens for elections.

@@ -9,13 +9,12 @@ use std::{fmt, io};
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use zkd_core::wire::kerberos::{KdcAddress, KdcError, Krb5Conf, TOKEN_BYTES_MAX};
 
 use super::kdc_locator::KdcLocator;
 use super::kerberos::TicketError;
-use crate::sockets::connect::connect_udp;
+use crate::sockets::connect::{connect_one, connect_udp};
 use crate::sockets::resolve::resolve;
 
 /// How long an attempt runs alone before the next one starts.
@@ -272,7 +271,7 @@ async fn ask_over_tcp(address: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>
         io::ErrorKind::UnexpectedEof => io::Error::other("it closed the connection without a complete response"),
         _ => error,
     };
-    let mut stream = TcpStream::connect(address).await?;
+    let mut stream = connect_one(None, address).await?;
     let length = u32::try_from(request.len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes(), request].concat()).await?;
     let length = stream.read_u32().await.map_err(explain)? as usize;

@@ -1,4 +1,4 @@
-//! Connects to another server that may have several addresses.
+//! Opens all outgoing connections, to a server that may have several addresses, from a host that may have several too.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::resolve::{no_address, resolve};
+use super::source_address::choose_source;
 
 /// Delay between connection attempts to successive addresses of a server.
 const HEAD_START: Duration = Duration::from_millis(100);
@@ -24,15 +25,21 @@ const OTHERS_MAX: Duration = Duration::from_secs(2);
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Tries the addresses, each as `host:port`, concurrently and returns the first connection. Earlier addresses have a head start.
+/// `own` are the addresses by which the other server knows this one.
 ///
 /// # Errors
 /// The error of the last address that failed, or a timeout after `time_limit`.
-pub(crate) async fn connect(addresses: &[String], time_limit: Duration) -> io::Result<TcpStream> {
-    connect_with(resolve, addresses, time_limit).await
+pub(crate) async fn connect(addresses: &[String], own: &[SocketAddr], time_limit: Duration) -> io::Result<TcpStream> {
+    connect_with(resolve, addresses, own, time_limit).await
 }
 
 /// Like [`connect`], with `resolve` in place of DNS.
-async fn connect_with<R, F>(resolve: R, addresses: &[String], time_limit: Duration) -> io::Result<TcpStream>
+async fn connect_with<R, F>(
+    resolve: R,
+    addresses: &[String],
+    own: &[SocketAddr],
+    time_limit: Duration,
+) -> io::Result<TcpStream>
 where
     R: Fn(String) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'static,
@@ -40,6 +47,7 @@ where
     let mut attempts = JoinSet::new();
     for (before, address) in (0..).zip(addresses.iter().cloned()) {
         let resolve = resolve.clone();
+        let own = own.to_vec();
         attempts.spawn(async move {
             if before > 0 {
                 sleep(HEAD_START * before).await;
@@ -47,7 +55,7 @@ where
             let mut resolved = resolve(address.clone()).await?;
             loop {
                 resolved = tokio::select! {
-                    connected = connect_any(&resolved) => return connected,
+                    connected = connect_from(&own, &resolved) => return connected,
                     new = new_addresses(&resolve, &address, &resolved) => new,
                 };
             }
@@ -97,11 +105,19 @@ where
 /// # Errors
 /// The error of the last address that failed. It is a refusal only if no attempt is still waiting.
 pub async fn connect_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let mut waiting = addresses.iter().copied();
+    connect_from(&[], addresses).await
+}
+
+/// Like [`connect_any`], but each address is first tried from one of `own`. The system's choice of a source follows, because a
+/// firewall or a route may allow only that.
+async fn connect_from(own: &[SocketAddr], addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    let preferred = addresses.iter().filter_map(|to| Some((Some(choose_source(own, *to)?), *to)));
+    let routes: Vec<_> = preferred.chain(addresses.iter().map(|to| (None, *to))).collect();
+    let mut waiting = routes.into_iter();
     let mut attempts = FuturesUnordered::new();
     let mut failure = no_address();
     loop {
-        attempts.extend(waiting.next().map(TcpStream::connect));
+        attempts.extend(waiting.next().map(|(from, to)| connect_one(from, to)));
         let ended = if waiting.len() > 0 {
             let Ok(ended) = timeout(ATTEMPT_DELAY, attempts.next()).await else { continue };
             ended
@@ -117,6 +133,18 @@ pub async fn connect_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
             None => return Err(failure),
         }
     }
+}
+
+/// Connects to one address. Without `from`, the system chooses the source.
+///
+/// # Errors
+/// Those of the system.
+pub async fn connect_one(from: Option<SocketAddr>, to: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    if let Some(from) = from {
+        socket.bind(from)?;
+    }
+    socket.connect(to).await
 }
 
 /// A socket that sends datagrams to `address`, and receives them only from there.
@@ -165,7 +193,7 @@ mod tests {
                 async move { found.ok_or_else(no_address) }
             };
             let addresses: Vec<_> = addresses.iter().map(|&address| address.to_owned()).collect();
-            connect_with(resolve, &addresses, TIMEOUT).await?.peer_addr()
+            connect_with(resolve, &addresses, &[], TIMEOUT).await?.peer_addr()
         }
     }
 
@@ -204,6 +232,24 @@ mod tests {
         assert_eq!(failure.kind(), io::ErrorKind::TimedOut, "the server may be behind the slow address");
         let failure = connect_any(&[free_address().await, free_address().await]).await.expect_err("nobody listens");
         assert_eq!(failure.kind(), io::ErrorKind::ConnectionRefused);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_member_calls_from_its_own_address_only_if_this_host_has_it() {
+        let (_listener, to) = listener().await;
+        for (case, own, expected) in [
+            ("a second address", &["127.0.0.9:0"] as &[_], "127.0.0.9"),
+            ("one of several is the system's choice", &["127.0.0.9:0", "127.0.0.1:0"], "127.0.0.1"),
+            ("NAT, or a stale name", &["192.0.2.1:0"], "127.0.0.1"),
+            ("a stale address beside the new one", &["192.0.2.1:0", "127.0.0.9:0"], "127.0.0.9"),
+            ("a wildcard", &["0.0.0.0:0"], "127.0.0.1"),
+            ("another family", &["[::1]:0"], "127.0.0.1"),
+        ] {
+            let own: Vec<SocketAddr> = own.iter().map(|text| text.parse().expect("an address")).collect();
+            let stream = connect_from(&own, &[to]).await.expect("connects");
+            assert_eq!(stream.local_addr().expect("has one").ip().to_string(), expected, "{case}");
+        }
     }
 
     #[tokio::test]

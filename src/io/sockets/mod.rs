@@ -5,4 +5,5 @@ pub mod connect;
 pub mod listen;
 pub mod local_peer;
 pub mod resolve;
+mod source_address;
 pub(crate) mod srv;

@@ -75,8 +75,15 @@ pub(crate) async fn has_address(host: String, ip: IpAddr) -> bool {
 
 /// Whether a host had this address at its last lookup. It never waits for DNS.
 pub(crate) fn has_cached_address(host: &str, ip: IpAddr) -> bool {
-    let is_same = |other: IpAddr| other.to_canonical() == ip.to_canonical();
-    host.parse().is_ok_and(is_same) || CACHE.cached(host).is_ok_and(|found| found.iter().any(|at| is_same(at.ip())))
+    cached_addresses(host).iter().any(|at| at.ip().to_canonical() == ip.to_canonical())
+}
+
+/// The addresses of a host at its last lookup, with the port 0. It never waits for DNS.
+pub(crate) fn cached_addresses(host: &str) -> Vec<SocketAddr> {
+    match host.trim_matches(['[', ']']).parse() {
+        Ok(ip) => vec![SocketAddr::new(ip, 0)],
+        Err(_) => CACHE.cached(host).unwrap_or_default(),
+    }
 }
 
 /// Caches the addresses of a host, so that it can be reached later without DNS.

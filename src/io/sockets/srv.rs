@@ -7,10 +7,9 @@ use std::time::Duration;
 use simple_dns::rdata::{RData, SRV};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE, header_buffer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::connect::connect_udp;
+use super::connect::{connect_one, connect_udp};
 use super::resolve::look_up;
 
 const DNS_PORT: u16 = 53;
@@ -68,7 +67,7 @@ async fn ask(server: SocketAddr, query: &[u8]) -> io::Result<Vec<SRV<'static>>> 
     }
     // A truncated response may end within a record, so only its header is read.
     if header_buffer::has_flags(&response[..length], PacketFlag::TRUNCATION).unwrap_or_default() {
-        let mut stream = TcpStream::connect(server).await?;
+        let mut stream = connect_one(None, server).await?;
         let prefix = u16::try_from(query.len()).map_err(io::Error::other)?.to_be_bytes();
         stream.write_all(&[&prefix, query].concat()).await?;
         length = stream.read_u16().await?.into();

@@ -5,6 +5,7 @@ use std::fmt::Write;
 use zkd_core::config::SettingsTrust;
 use zkd_core::operations::health::{MemberState, Trouble};
 use zkd_core::replication::peer::Mode;
+use zkd_core::time::{Millis, SessionTimeout};
 use zkd_io::net::DrainPhase;
 
 use super::view::ServerView;
@@ -16,11 +17,21 @@ pub(super) fn own_state(view: &ServerView) -> MemberState {
         mode: role_status.mode,
         serves: role_status.serves,
         hangs: view.pulse.hangs(view.clock.now().instant).is_some(),
+        is_cut_off: role_status.is_cut_off,
+        lags: harmful_lag(view).is_some(),
         disk_full: view.pulse.disk_is_full(),
         draining: drain != DrainPhase::Off,
         drain_paused: drain == DrainPhase::Paused,
         ..MemberState::default()
     }
+}
+
+/// This server's lag, if it can cost a session. A client that reconnects waits for it twice: for the session and for the claim. So
+/// that is more than half of the shortest session timeout. Less than a second may be only a busy host.
+pub(super) fn harmful_lag(view: &ServerView) -> Option<Millis> {
+    let (shortest_ms, _) = view.settings.get().session_timeouts_ms();
+    let harmless = (SessionTimeout(shortest_ms).duration() / 2).max(Millis(1000));
+    view.metrics.lag.at(view.clock.now().instant).filter(|lag| *lag > harmless)
 }
 
 /// The results of all checks of one probe.
@@ -53,7 +64,10 @@ impl Checks {
         let disk = check(Trouble::DiskFull, "the disk is full: writes are blocked");
         let drain = check(Trouble::Draining, "the server is draining; `zkd member resume` ends that");
         let mut results = Self::live(Some(view)).results;
-        results.extend([("data", Ok(())), ("quorum", check(Trouble::NoLeader, no_leader)), ("disk", disk)]);
+        let quorum = check(Trouble::NoLeader, no_leader)
+            .and_then(|()| check(Trouble::CutOff, "the server hears nothing from its quorum"))
+            .and_then(|()| check(Trouble::Lags, "the server lags behind its leader"));
+        results.extend([("data", Ok(())), ("quorum", quorum), ("disk", disk)]);
         let is_lost = view.settings_health.lock().trust == SettingsTrust::Lost;
         results.extend(is_lost.then(|| ("settings", Err("the shared settings cannot be read".to_owned()))));
         results.extend(state.draining.then_some(("drain", drain)));

@@ -9,11 +9,11 @@ use zkd_core::config::{HostPort, ServerSpec};
 use zkd_core::metrics::{Warning, WarningKind};
 use zkd_core::replication::peer::{Input, Mode, RoleStatus};
 use zkd_core::replication::zab::{Ensemble, MemberCard, Membership};
-use zkd_core::time::{Millis, Now, SessionTimeout};
+use zkd_core::time::{Millis, Now};
 use zkd_core::wire::ids::Sid;
 use zkd_io::security::tls::QuorumCredentials;
 
-use super::health::own_state;
+use super::health::{harmful_lag, own_state};
 use super::members::client_address;
 use super::path_reader::PathReader;
 use super::view::ServerView;
@@ -62,7 +62,7 @@ pub(super) fn member_info(view: &ServerView, reader: &PathReader) -> MemberInfo 
     warnings.extend(closed_ports.into_iter().flatten().map(|address| Warning::ClosedClientPort { address }));
     let Now { instant: now, wall } = view.clock.now();
     let lag = if role_status.mode == Mode::Leader { Some(Millis::ZERO) } else { view.metrics.lag.at(now) };
-    warnings.extend(lag.filter(|lag| *lag > harmless_lag(view)).map(|lag| Warning::Lags { lag }));
+    warnings.extend(harmful_lag(view).map(|lag| Warning::Lags { lag }));
     let texts = |reader: &PathReader| -> Vec<_> {
         warnings.iter().map(|warning| warning.text(|path| reader.may_name(&view.database.read(), path))).collect()
     };
@@ -113,6 +113,8 @@ pub(super) fn member_info(view: &ServerView, reader: &PathReader) -> MemberInfo 
         id: me.map(|me| me.0),
         role: role_status.mode,
         serves: role_status.serves,
+        is_cut_off: role_status.is_cut_off,
+        link_tests: ensemble.map(|_| role_status.link_tests.iter().map(|(sid, test)| (sid.0, test.clone())).collect()),
         zxid: view.database.read().last_zxid().to_string(),
         leader: role_status.leader.map(|leader| leader.0),
         lag_ms: lag.map(|lag| lag.0),
@@ -173,13 +175,6 @@ fn explain_no_service(view: &ServerView, why: &str, lacks_inodes: bool) -> Strin
         Some(refusal) => format!("{}. Certificates may be the cause: {refusal}", why.trim_end_matches('.')),
         None => why.to_owned(),
     }
-}
-
-/// A client that reconnects to a member waits for its lag twice: for the session and for the claim. So more than half of the shortest
-/// session timeout can cost a session. Less than a second may be only a busy host, and is not worth a warning.
-fn harmless_lag(view: &ServerView) -> Millis {
-    let (shortest_ms, _) = view.settings.get().session_timeouts_ms();
-    (SessionTimeout(shortest_ms).duration() / 2).max(Millis(1000))
 }
 
 /// The servers that learn from this one, and are not members.

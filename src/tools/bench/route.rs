@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use zkd_client::admin_api::http_client::Credentials;
 use zkd_client::{Connection, ConnectionError, Security, expect_reply, new_session, put_request};
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::OpCode;
+use zkd_io::sockets::connect::connect_one;
 
 /// Where a connection goes, and from which address of this machine.
 #[derive(Clone, Debug)]
@@ -55,10 +56,7 @@ impl BenchRoute {
     }
 
     async fn connect(&self) -> std::io::Result<TcpStream> {
-        let Some(source) = self.source else { return TcpStream::connect(self.server).await };
-        let socket = if source.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        socket.bind(SocketAddr::new(source, 0))?;
-        socket.connect(self.server).await
+        connect_one(self.source.map(|source| SocketAddr::new(source, 0)), self.server).await
     }
 }
 

@@ -11,6 +11,8 @@ use zkd_io::terminal::{print_screen, print_text};
 use crate::common::remote::Remote;
 use crate::common::table::align;
 
+/// How long the command waits for the voters' first tests of each other, without `--wait`.
+const LINK_TESTS_WAIT: Duration = Duration::from_secs(3);
 /// The pause between two attempts of `--wait`.
 const WAIT_STEP: Duration = Duration::from_millis(500);
 /// The pause between two refreshes of `--watch`.
@@ -43,7 +45,9 @@ pub(super) fn run(remote: &Remote, display: Display) -> anyhow::Result<ExitCode>
         targets.remember(&overview);
         let level = if display.only_members { overview.level_of_members() } else { overview.verdict.level };
         let is_healthy = level == Level::Healthy;
-        if display.wait.is_some_and(|wait| !is_healthy && began.elapsed() < wait) {
+        // A member that has just started is tested within a few round trips.
+        let usual_wait = if overview.awaits_link_tests() { LINK_TESTS_WAIT } else { Duration::ZERO };
+        if !is_healthy && began.elapsed() < display.wait.unwrap_or(usual_wait) {
             sleep(WAIT_STEP);
             continue;
         }

@@ -12,8 +12,10 @@ use zkd_core::replication::peer::Mode;
 use zkd_io::sockets::resolve::locate;
 
 use super::ask::{NoResponse, Reached, ask};
+use super::catch_up::time_catch_up;
 use super::distrust::note_distrust;
 use super::kinship::{are_two_processes, is_of_ensemble};
+use super::links::note_failed_links;
 use super::verdict::judge_named;
 use super::{Absence, Endpoint, KnownMember, Member, MemberInfo, MemberPorts, Overview, Route, Targets};
 use crate::admin_api::http_client::{AdminUrl, Connector, ExpectedServer, HostSocket};
@@ -119,6 +121,7 @@ async fn complete(connector: &Connector, mut asked: Vec<Asked>, configured: &[Kn
     let mut asked = combine(asked);
     replace_failed_guesses(&mut asked, &known);
     let lags: Vec<_> = asked.iter().map(|one| lag(one, &asked)).collect();
+    time_lags(connector, &mut asked, &lags).await;
     let is_trusted = !connector.has_servers_certificates && asked.iter().any(Asked::has_answered_tls_client);
     let mut members = join_all(asked.into_iter().map(|one| async {
         let may_reject = is_trusted && one.answer.is_ok() && !one.has_answered_tls_client();
@@ -133,7 +136,30 @@ async fn complete(connector: &Connector, mut asked: Vec<Asked>, configured: &[Kn
         member.behind = lag;
     }
     note_distrust(&mut members);
+    note_failed_links(&mut members);
     Overview { verdict: judge_named(&members, &known), members, known }
+}
+
+/// Gives a lag in time to the learners that report none. `behind` has the txns that each server lacks.
+async fn time_lags(connector: &Connector, asked: &mut [Asked], behind: &[Option<u64>]) {
+    let leaders =
+        asked.iter().filter_map(|one| Some((one.info()?, one.ended))).filter(|(info, _)| info.role == Mode::Leader);
+    let Some((zxid, seen_at)) = leaders.map(|(info, ended)| (info.zxid(), ended)).max() else { return };
+    let timings = asked.iter_mut().zip(behind).map(|(one, behind)| async move {
+        let (Ok(Reached { info, client, admin }), Some(behind)) = (&mut one.answer, behind) else { return };
+        if info.lag_ms.is_some() || !info.role.has_quorum() || one.is_foreign {
+            return;
+        }
+        let route = client.as_ref().map(Route::from).or_else(|| admin.clone().map(Route::Admin));
+        // A server's own state has not come by a route.
+        let route = route.or_else(|| one.routes.first().cloned());
+        if *behind == 0 {
+            info.lag_ms = Some(0);
+        } else if let Some(route) = route {
+            time_catch_up(connector, &route, zxid, seen_at, info).await;
+        }
+    });
+    join_all(timings).await;
 }
 
 /// Whether a server that was found belongs to none of the ensembles of those that were asked before. If none of them has

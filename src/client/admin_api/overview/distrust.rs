@@ -2,31 +2,11 @@
 //!
 //! Open connections outlast a change of trust stores, so otherwise that would show only at the next restart or election.
 
-use std::collections::BTreeSet;
-
 use zkd_core::metrics::Warning;
 use zkd_io::security::tls::QuorumCredentials;
 
-use super::{Member, server_names};
-
-/// One member's refusal of another one's certificate.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Refusal {
-    by: i64,
-    of: i64,
-}
-
-impl Refusal {
-    const fn partner_of(self, id: i64) -> Option<i64> {
-        if self.by == id {
-            Some(self.of)
-        } else if self.of == id {
-            Some(self.by)
-        } else {
-            None
-        }
-    }
-}
+use super::blame::{Blamed, Fault, blame};
+use super::{Member, info_mut, server_names};
 
 fn credentials(member: &Member) -> Option<&QuorumCredentials> {
     member.info.as_ref()?.quorum_credentials.as_ref()
@@ -40,35 +20,18 @@ pub(super) fn note_distrust(members: &mut [Member]) {
         for other in members.iter().filter(|other| other.id != one.id && (one.voter || other.voter)) {
             let (Some(by), Some(of)) = (one.id, other.id) else { continue };
             if credentials(one).zip(credentials(other)).is_some_and(|(own, others)| own.distrusts(others)) {
-                refusals.push(Refusal { by, of });
+                refusals.push(Fault { by, of });
             }
         }
     }
-    for (id, warning) in blame(refusals) {
-        let member = members.iter_mut().find(|member| member.id == Some(id));
-        if let Some(info) = member.and_then(|member| member.info.as_mut()) {
-            info.note(&warning);
+    for Blamed { id, found_by, has_found } in blame(refusals) {
+        let Some(info) = info_mut(members, id) else { continue };
+        if !found_by.is_empty() {
+            info.note(&Warning::UntrustedByServers { servers: server_names(&found_by) });
         }
-    }
-}
-
-/// Takes the member that is cut off from the most others, until no refusal is left.
-fn blame(mut refusals: Vec<Refusal>) -> Vec<(i64, Warning)> {
-    let mut blamed = Vec::new();
-    loop {
-        let partners = |id| -> BTreeSet<i64> { refusals.iter().filter_map(|one| one.partner_of(id)).collect() };
-        // Of equal ones the last is taken, which is one whose certificate is refused.
-        let candidates = refusals.iter().map(|one| one.by).chain(refusals.iter().map(|one| one.of));
-        let Some(id) = candidates.max_by_key(|id| partners(*id).len()) else { return blamed };
-        let refusing: Vec<_> = refusals.iter().filter(|one| one.of == id).map(|one| one.by).collect();
-        let refused: Vec<_> = refusals.iter().filter(|one| one.by == id).map(|one| one.of).collect();
-        if !refusing.is_empty() {
-            blamed.push((id, Warning::UntrustedByServers { servers: server_names(&refusing) }));
+        if !has_found.is_empty() {
+            info.note(&Warning::DistrustsServers { servers: server_names(&has_found) });
         }
-        if !refused.is_empty() {
-            blamed.push((id, Warning::DistrustsServers { servers: server_names(&refused) }));
-        }
-        refusals.retain(|one| one.partner_of(id).is_none());
     }
 }
 
@@ -86,21 +49,4 @@ pub(super) fn unchecked_trust(members: &[Member]) -> Option<String> {
         "Not checked: whether the certificates still allow a reconnection of {}.",
         names.join(", ").to_lowercase()
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_member_that_has_missed_a_change_is_named() {
-        let refusal = |by, of| Refusal { by, of };
-        let servers = "servers 1, 2".to_owned();
-        let old_certificate = blame(vec![refusal(1, 3), refusal(2, 3)]);
-        assert_eq!(old_certificate, [(3, Warning::UntrustedByServers { servers: servers.clone() })]);
-        let old_trust_store = blame(vec![refusal(3, 1), refusal(3, 2)]);
-        assert_eq!(old_trust_store, [(3, Warning::DistrustsServers { servers })]);
-        let one_pair = blame(vec![refusal(1, 2)]);
-        assert_eq!(one_pair, [(2, Warning::UntrustedByServers { servers: "server 1".to_owned() })]);
-    }
 }

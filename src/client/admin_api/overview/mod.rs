@@ -2,6 +2,8 @@
 //! responses in one sentence.
 
 mod ask;
+mod blame;
+mod catch_up;
 mod collect;
 mod differences;
 mod distrust;
@@ -9,6 +11,7 @@ mod endpoint;
 mod enforcement;
 mod findings;
 mod kinship;
+mod links;
 mod other_entries;
 mod targets;
 mod verdict;
@@ -28,7 +31,7 @@ pub use verdict::{Assessment, Level, Verdict};
 use zkd_core::config::SharingConfig;
 use zkd_core::metrics::{Warning, WarningKind};
 use zkd_core::operations::health::{Liveness, MemberState};
-use zkd_core::replication::peer::Mode;
+use zkd_core::replication::peer::{LinkTest, Mode};
 use zkd_core::wire::ids::{Sid, Zxid};
 use zkd_io::security::tls::{OwnCertificate, QuorumCredentials};
 
@@ -99,6 +102,12 @@ impl Overview {
         };
         let silent = enforcement::silent_gaps(&self.members).into_iter().map(|gap| gap.text);
         self.members.iter().flat_map(of_member).chain(silent).collect()
+    }
+
+    /// Whether the verdict is open only because the voters are still testing their links.
+    #[must_use]
+    pub fn awaits_link_tests(&self) -> bool {
+        self.verdict.level == Level::Unknown && !links::awaited_tests(&self.members).is_empty()
     }
 
     /// The verdict in its parts.
@@ -191,6 +200,10 @@ impl Member {
     }
 }
 
+fn info_mut(members: &mut [Member], id: i64) -> Option<&mut MemberInfo> {
+    members.iter_mut().find(|member| member.id == Some(id))?.info.as_mut()
+}
+
 /// What can be concluded from a missing response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Absence {
@@ -251,12 +264,20 @@ pub struct MemberInfo {
     pub role: Mode,
     /// Whether it serves clients.
     pub serves: bool,
+    /// Whether it keeps its role although its leader, or its quorum, is silent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "typescript", ts(skip))]
+    pub is_cut_off: bool,
+    /// What its tests of the other voters' ports have shown, by their ids. Apache's servers and 0.6.0 have no such tests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "typescript", ts(skip))]
+    pub link_tests: Option<BTreeMap<i64, LinkTest>>,
     /// The last transaction that it has applied, in hexadecimal as in logs.
     pub zxid: String,
     /// The leader that it follows, or itself.
     pub leader: Option<i64>,
-    /// How long the leader's commits take to reach it, at most, ms. Apache's servers and releases up to 0.5.0 do not report it, nor
-    /// do the members under an Apache leader.
+    /// How long the leader's commits take to reach it, at most, ms. If a member does not report it, as Apache's do not, an overview has
+    /// the time that it took to catch up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag_ms: Option<u64>,
     /// Client connections.
@@ -443,12 +464,18 @@ impl MemberInfo {
         self.notices.insert(text);
     }
 
+    fn warn(&mut self, warning: &Warning) {
+        let text = warning.text(|_| false);
+        self.warning_kinds.insert(text.clone(), warning.kind());
+        self.warnings.push(text);
+    }
+
     /// The kind of one of its warnings or notices. Without one, nothing shows that a restart is safe.
     fn kind_of(&self, text: &str) -> WarningKind {
         self.warning_kinds.get(text).copied().unwrap_or(WarningKind::EndangersRestart)
     }
 
-    /// The notice that the other members would refuse its certificate, if it has one.
+    /// The notice that it could not reconnect to the other members, if it has one.
     #[must_use]
     pub fn why_refused(&self) -> Option<&String> {
         self.notice(WarningKind::CannotReconnect).or_else(|| self.revocation())
@@ -478,9 +505,9 @@ impl MemberInfo {
     /// The part that decides about its health.
     #[must_use]
     pub fn state(&self) -> MemberState {
-        let Self { role: mode, disk_full, draining, drain_paused, .. } = *self;
+        let Self { role: mode, is_cut_off, disk_full, draining, drain_paused, .. } = *self;
         let serves = self.serves && !self.lacks_client_port();
         let (hangs, zxid) = (self.hangs.is_some(), Zxid(self.zxid().cast_signed()));
-        MemberState { mode, serves, hangs, disk_full, draining, drain_paused, zxid }
+        MemberState { mode, serves, hangs, is_cut_off, lags: self.lags(), disk_full, draining, drain_paused, zxid }
     }
 }

@@ -11,12 +11,10 @@ use zkd_io::security::tls::QuorumCredentials;
 use super::distrust::unchecked_trust;
 use super::enforcement::{session_gaps, silent_gaps};
 use super::findings::{Finding, Severity, Subject};
+use super::links::{awaited_tests, untestable_links};
 use super::other_entries::followers_without_spare;
-use super::{Absence, KnownMember, LastBackup, Member, MemberInfo, differing_settings};
+use super::{Absence, KnownMember, LastBackup, Member, MemberInfo, differing_settings, server_names};
 
-/// A member that cannot measure its lag is reported if it lacks more transactions. Some are normal, because the members are not
-/// queried at the same instant.
-const BEHIND_MAX: u64 = 10_000;
 /// Slower log flushes are reported, ms.
 const FLUSH_MS_MAX: f64 = 100.0;
 /// A disk is reported if its free space is below both of these limits: a percentage, and a number of bytes. On a large disk a few
@@ -114,6 +112,11 @@ fn assess(members: &[Member], is_complete: bool) -> Assessment {
         return Assessment::new(Level::SplitBrain, problems, &text);
     }
     let standalone = infos(members).find(|info| info.role == Mode::Standalone);
+    let awaited = awaited_tests(members);
+    let still_testing = format!(
+        "Writable. Cannot tell yet whether another member could lead: new connections to {} are being tested.",
+        server_names(&awaited)
+    );
     let (level, end) = match (standalone, leader) {
         (Some(_), _) if members.len() > 1 => {
             (Level::Unknown, "Cannot tell: these servers are not one ensemble, because at least one is standalone.")
@@ -147,9 +150,12 @@ fn assess(members: &[Member], is_complete: bool) -> Assessment {
                 "Healthy: all members are up. There is only one voter, so its failure would stop the service.",
             )
         }
+        (None, Some(leader)) if leader.is_cut_off => {
+            (Level::Unknown, "Cannot tell whether writes are possible: the leader hears no quorum.")
+        }
         (None, Some(leader)) if relies_on_silent_members(leader, members) => (
             Level::Unknown,
-            "Cannot tell whether writes are possible: the leader's quorum depends on members that do not answer.",
+            "Cannot tell whether writes are possible: the leader's quorum depends on members that do not answer or do not work.",
         ),
         (None, Some(leader)) if !survives(leader, members, |member| follows_unasked(member, leader)) => {
             (Level::AtRisk, "Writable, but one more failure would lose the quorum.")
@@ -161,6 +167,7 @@ fn assess(members: &[Member], is_complete: bool) -> Assessment {
         (None, Some(_)) if !without_spare.is_empty() => {
             (Level::AtRisk, "Writable, but one more failure may lose the quorum.")
         }
+        (None, Some(_)) if !awaited.is_empty() => (Level::Unknown, still_testing.as_str()),
         (None, Some(_)) if problems.is_empty() => (Level::Healthy, "Healthy: all members are up."),
         (None, Some(_)) => (Level::Degraded, "Writable, and the ensemble can tolerate one more failure."),
     };
@@ -208,13 +215,8 @@ fn notices(members: &[Member]) -> Vec<Finding> {
         if let Some(id) = leader.and_then(|leader| other_ensemble(info, leader)) {
             say(Subject::Data, &format!("has the data of another ensemble, {id}"));
         }
-        // `problems` reports a member that is more than `BEHIND_MAX` behind.
-        let is_slightly_behind = member.behind.is_some_and(|behind| (1..=BEHIND_MAX).contains(&behind));
-        if is_slightly_behind && info.serves && info.lag_ms.is_none() {
-            say(
-                Subject::Lag,
-                "is behind, and its lag in seconds was not checked: it or its leader cannot measure that",
-            );
+        if member.behind > Some(0) && info.serves && info.lag_ms.is_none() {
+            say(Subject::Lag, "is behind, and its lag in seconds could not be measured");
         }
         // It may be meant only to vote.
         if member.lacks_client_port() && !no_client_can_connect(members) {
@@ -224,7 +226,9 @@ fn notices(members: &[Member]) -> Vec<Finding> {
             say(info.kind_of(notice).into(), notice);
         }
     }
-    for sentence in differing_settings(members).into_iter().chain(unchecked_trust(members)) {
+    for sentence in
+        differing_settings(members).into_iter().chain(unchecked_trust(members)).chain(untestable_links(members))
+    {
         notices.push(Finding::of_ensemble(Subject::Other, Severity::Notice, sentence));
     }
     notices
@@ -310,9 +314,10 @@ fn without_leader(members: &[Member], is_complete: bool) -> (Level, &'static str
     (Level::Failed, "No quorum: writes are not possible.")
 }
 
-/// A leader goes on for `peerTimeoutMs` after its followers have frozen, but commits nothing.
+/// A leader goes on for some seconds after its followers have frozen or their disks have stopped, but commits nothing.
 fn relies_on_silent_members(leader: &MemberInfo, members: &[Member]) -> bool {
-    let is_heard = |member: &Member| member.info.is_some() || follows_unasked(member, leader);
+    let works = |member: &Member| member.info.as_ref().is_some_and(|info| info.state().works());
+    let is_heard = |member: &Member| works(member) || follows_unasked(member, leader);
     let is_in_quorum = |member: &Member| member.id.is_some_and(|id| leader.quorum.contains(&id));
     let has_silent_follower = members.iter().any(|member| is_in_quorum(member) && !is_heard(member));
     has_silent_follower && tolerance(members, |member| member.voter, is_heard).is_none()
@@ -332,7 +337,7 @@ fn follows_without_doubt(member: &Member, leader: &MemberInfo) -> bool {
     follows_unasked(member, leader) && !may_be_refused
 }
 
-/// Whether a new connection between this member and the others would fail for a certificate.
+/// Whether a new connection between this member and the others would fail, for a certificate or for the network.
 pub(super) fn is_refused(info: &MemberInfo, members: &[Member]) -> bool {
     // Members go on accepting a revoked certificate that all of them have.
     let are_all_revoked = infos(members).all(|info| info.revocation().is_some());
@@ -385,6 +390,10 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<Finding> {
         (Mode::ReadOnly, _) => say(Subject::Service, Warning, "has lost the quorum and is read-only"),
         _ => {}
     }
+    if info.is_cut_off {
+        let silent = if info.role == Mode::Leader { "its quorum" } else { "its leader" };
+        say(Subject::Service, Failure, &format!("hears nothing from {silent}, and accepts no new clients"));
+    }
     if let Some((followed, leader)) = info.leader.zip(leader.and_then(|leader| leader.id))
         && info.role == Mode::Follower
         && followed != leader
@@ -405,11 +414,6 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<Finding> {
     if info.disk_full && !info.lacks_inodes {
         say(Subject::Disk, Failure, "has no space left on its disk");
     }
-    // A member that measures its lag warns of it by itself.
-    let is_judged_by_txns = info.serves && info.lag_ms.is_none();
-    if let Some(behind) = member.behind.filter(|behind| *behind > BEHIND_MAX && is_judged_by_txns) {
-        say(Subject::Lag, Warning, &format!("is {behind} transactions behind"));
-    }
     if let Some(ms) = info.flush_ms.filter(|ms| *ms > FLUSH_MS_MAX) {
         say(Subject::Flush, Warning, &format!("has a slow disk: a flush of the log takes {ms:.0} ms"));
     }
@@ -426,7 +430,12 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use zkd_core::replication::peer::LinkTest;
+
     use super::super::MemberPorts;
+    use super::super::links::note_failed_links;
     use super::*;
 
     fn judge(members: &[Member], is_complete: bool) -> Verdict {
@@ -617,22 +626,21 @@ mod tests {
     #[test]
     fn a_member_in_trouble_is_named() {
         let mut members = ensemble(["follower", "leader", "follower"]);
-        members[0].behind = Some(BEHIND_MAX + 1);
         if let Some(info) = &mut members[2].info {
             (info.flush_ms, info.disk_free_bytes, info.disk_total_bytes) = (Some(250.4), Some(5), Some(100));
         }
-        let text = "Server 1 is 10001 transactions behind. Server 3 has a slow disk: a flush of the log takes 250 ms. \
+        let text = "Server 3 has a slow disk: a flush of the log takes 250 ms. \
                     Server 3 has 5 % of its disk space left. Writable, and the ensemble can tolerate one more failure.";
         assert_eq!(judge(&members, true), Verdict { level: Level::Degraded, text: text.to_owned() });
         let findings = assess(&members, true).findings;
         let subjects: Vec<_> = findings.iter().map(|finding| (finding.member, finding.subject)).collect();
-        assert_eq!(subjects, [(Some(1), Subject::Lag), (Some(3), Subject::Flush), (Some(3), Subject::Disk)]);
+        assert_eq!(subjects, [(Some(3), Subject::Flush), (Some(3), Subject::Disk)]);
     }
 
     #[test]
     fn many_transactions_in_a_short_time_are_no_lag() {
         let mut members = ensemble(["follower", "leader", "follower"]);
-        members[0].behind = Some(BEHIND_MAX + 1);
+        members[0].behind = Some(100_000);
         members[0].info.as_mut().unwrap().lag_ms = Some(150);
         assert_eq!(judge(&members, true).level, Level::Healthy);
     }
@@ -641,7 +649,11 @@ mod tests {
     fn the_verdict_says_if_a_lag_cannot_be_measured() {
         let mut members = ensemble(["follower", "leader", "follower"]);
         members[0].behind = Some(82);
-        assert!(judge_named(&members, &[]).text.contains("Server 1 is behind, and its lag in seconds was not checked"));
+        assert!(
+            judge_named(&members, &[])
+                .text
+                .contains("Server 1 is behind, and its lag in seconds could not be measured")
+        );
         members[0].info.as_mut().unwrap().lag_ms = Some(150);
         assert_eq!(judge_named(&members, &[]).text, "Healthy: all members are up.");
     }
@@ -695,6 +707,60 @@ mod tests {
             members[1].info.as_mut().unwrap().quorum = [1, 2, 3].into();
             assert_eq!(judge_named(&members, &[]).level, level, "{first}");
         }
+    }
+
+    #[test]
+    fn writable_needs_a_quorum_that_works() {
+        let mut members = ensemble(["follower", "leader", "follower"]);
+        members[0].info.as_mut().unwrap().hangs = Some("its log makes no progress".to_owned());
+        assert_eq!(judge(&members, true).level, Level::AtRisk);
+        members[2].info.as_mut().unwrap().is_cut_off = true;
+        assert_eq!(judge(&members, true).level, Level::Unknown);
+    }
+
+    /// Five voters, of which server 2 leads, and whose tests have passed apart from these.
+    fn tested(others: &[(i64, i64, LinkTest)]) -> Vec<Member> {
+        let mut members = ensemble(["follower", "leader", "follower", "follower", "follower"]);
+        for (from, member) in (1..).zip(&mut members) {
+            let mut tests: BTreeMap<_, _> = (1..=5).map(|to| (to, LinkTest::Passed)).collect();
+            tests.extend(others.iter().filter(|test| test.0 == from).map(|(_, to, result)| (*to, result.clone())));
+            let info = member.info.as_mut().unwrap();
+            info.members = (1..=5).map(|id| KnownMember { id, voter: true, ..KnownMember::default() }).collect();
+            info.link_tests = Some(tests);
+        }
+        members
+    }
+
+    #[test]
+    fn a_voter_whose_links_fail_counts_for_no_tolerance() {
+        let failed = |from, to| (from, to, LinkTest::Failed("quorum port q:1: no response".to_owned()));
+        for (tests, level, words) in [
+            (vec![], Level::Healthy, "Healthy"),
+            (vec![(1, 3, LinkTest::Untested)], Level::Unknown, "new connections to server 3 are being tested"),
+            (
+                vec![failed(1, 3), failed(2, 3)],
+                Level::Degraded,
+                "Server 3 gets no new connections from servers 1, 2 (quorum port q:1",
+            ),
+            (vec![failed(3, 1), failed(3, 2)], Level::Degraded, "Server 3 cannot make new connections to servers 1, 2"),
+            (vec![failed(1, 3), failed(4, 5)], Level::AtRisk, "Server 5 gets no new connections"),
+        ] {
+            let mut members = tested(&tests);
+            note_failed_links(&mut members);
+            let verdict = judge(&members, true);
+            assert_eq!((verdict.level, verdict.text.contains(words)), (level, true), "{}", verdict.text);
+        }
+    }
+
+    #[test]
+    fn a_voter_without_tests_is_marked_and_counts_as_before() {
+        let mut members =
+            tested(&[(1, 3, LinkTest::Untested), (2, 3, LinkTest::Failed("from before its rollback".to_owned()))]);
+        members[2].info.as_mut().unwrap().link_tests = None;
+        note_failed_links(&mut members);
+        let text =
+            "Healthy: all members are up. Not tested: whether new connections to and from server 3 work.".to_owned();
+        assert_eq!(judge_named(&members, &[]), Verdict { level: Level::Healthy, text });
     }
 
     #[test]

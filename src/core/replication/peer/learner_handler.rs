@@ -6,6 +6,7 @@ use super::learner_sync::SyncMethod;
 use super::outbox::Outbox;
 use super::role_status::LearnerStatus;
 use super::state::PeerState;
+use crate::backoff::Backoff;
 use crate::events::Event;
 use crate::replication::zab::{
     DigestMessage, LearnerInfo, Membership, Packet, PeerFeatures, Proof, Standing, StateSummary,
@@ -76,6 +77,8 @@ pub(super) struct LearnerHandler {
     pub(super) synced_by: SyncMethod,
     /// The oldest ACK that it has not sent.
     missing_ack: Option<MissingAck>,
+    /// Present from an ACK that came late, until a later proposal is acknowledged in time.
+    pub(super) late_ack: Option<LateAck>,
     /// The last round of PINGs that it has answered.
     pub(super) answered_round: u64,
     /// Whether it was sent the last UNHEARD of this epoch, which is empty.
@@ -92,6 +95,15 @@ struct MissingAck {
     since: Instant,
     /// From when the delay counts towards `syncLimit`.
     blamed_at: Instant,
+}
+
+/// A follower was slow to acknowledge a proposal.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LateAck {
+    /// The last proposal at that time. One flush covers many, so only the ACK of a later one shows more.
+    upto: Zxid,
+    /// The txns that the leader has proposed only to time this follower again.
+    pub(super) retests: Backoff,
 }
 
 impl LearnerHandler {
@@ -240,6 +252,18 @@ impl LearnerHandler {
             && missing.zxid > committed
         {
             missing.blamed_at = now;
+        }
+    }
+
+    /// ACK: it has flushed its log up to `zxid`. `last` is the last proposal, and an ACK is late after `delay_max`.
+    pub(super) fn note_ack(&mut self, now: Instant, zxid: Zxid, last: Zxid, delay_max: Millis) {
+        let is_late = self.lag(now) > delay_max;
+        self.acked = self.acked.max(zxid);
+        if is_late {
+            let retests = self.late_ack.map_or(Backoff::NONE, |late| late.retests);
+            self.late_ack = Some(LateAck { upto: last, retests });
+        } else if self.owed_ack().is_none() {
+            self.late_ack.take_if(|late| late.upto < zxid);
         }
     }
 

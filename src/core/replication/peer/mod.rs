@@ -51,7 +51,7 @@ pub use config::{EnsembleConfig, PeerConfig, PeerLimits, ReloadedSettings};
 pub use database_loader::{DatabaseLoader, DigestCounts};
 pub(crate) use file_damage::can_be_repaired;
 pub use file_damage::{ExpectedFiles, MemberFiles};
-pub use role_status::{ExpirySets, LearnerStatus, Mode, MoveVerdict, PeerCounters, RoleStatus};
+pub use role_status::{ExpirySets, LearnerStatus, LinkTest, Mode, MoveVerdict, PeerCounters, RoleStatus};
 pub use server::QuorumPeer;
 
 pub use self::state::{OracleAnswer, ProposalSizes, RepairState, VoterTooSmall};
@@ -110,6 +110,8 @@ pub enum Input {
     },
     /// The present election connection of a server has an address in its `server.N` entry.
     ElectionAtConfiguredAddress(Sid),
+    /// The test of another voter's ports has a new result.
+    LinkTested(Sid, LinkTest),
     /// A learner has connected to the quorum port, or to `observerMasterPort`.
     LearnerConnected(LinkId, Proof),
     /// A learner's certificate proves other hosts than before, because names have been resolved.

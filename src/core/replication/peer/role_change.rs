@@ -69,6 +69,7 @@ impl QuorumPeer {
         self.role = Role::WindingUp { not_before, hand_over };
         self.state.log.history.release_all();
         self.state.hold_clients(now, local, upstream);
+        self.state.detector.cut_off_since = None;
         self.report_looking();
     }
 
@@ -217,10 +218,13 @@ impl QuorumPeer {
     }
 
     /// Ends a role that is waiting for something that can no longer happen.
-    pub(super) fn check_support(&self, now: Now) -> Outcome {
-        match (&self.role, &self.election) {
+    pub(super) fn check_support(&mut self, now: Now) -> Outcome {
+        match (&mut self.role, &mut self.election) {
             (Role::Leading(leader), Some(election)) => leader.check_support(&self.state, now, election),
-            (Role::Following(learner), Some(election)) => learner.check_support(&self.state, election),
+            (Role::Following(learner), Some(election)) => {
+                learner.check_support(&self.state, election)?;
+                learner.pre_vote(&mut self.state, now, election)
+            }
             (_, _) => Ok(()),
         }
     }

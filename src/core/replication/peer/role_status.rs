@@ -56,6 +56,10 @@ pub struct RoleStatus {
     pub mode: Mode,
     /// Whether clients are served.
     pub serves: bool,
+    /// Whether it keeps its role although its leader, or its quorum, is silent. It accepts no new clients meanwhile.
+    pub is_cut_off: bool,
+    /// What its tests of the other voters' ports have shown.
+    pub link_tests: BTreeMap<Sid, LinkTest>,
     /// The epoch that it serves in.
     pub epoch: Epoch,
     /// On a leader: itself. On a learner: the server that it learns from, which may be an observer master.
@@ -84,10 +88,28 @@ pub struct RoleStatus {
 }
 
 impl RoleStatus {
+    /// Why this server cannot connect to another voter, if a test has shown that.
+    #[must_use]
+    pub fn link_failure(&self, other: Sid) -> Option<&str> {
+        if let LinkTest::Failed(reason) = self.link_tests.get(&other)? { Some(reason) } else { None }
+    }
+
     /// Whether this server serves clients with a quorum, or alone as a standalone server.
     pub(super) const fn is_writable(&self) -> bool {
         self.serves && self.mode.has_quorum()
     }
+}
+
+/// Whether one voter could elect and follow another, as a test with new connections has shown.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LinkTest {
+    /// There is no result for the other's present process. Apache servers and zkd 0.6.0 never get one.
+    Untested,
+    /// It has reached both ports, and was accepted.
+    Passed,
+    /// It has not, for this reason.
+    Failed(String),
 }
 
 /// What became of an operator's request for another leader.

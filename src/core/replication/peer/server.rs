@@ -353,6 +353,10 @@ impl QuorumPeer {
                 }
             }
             Input::ElectionAtConfiguredAddress(server) => self.state.members.set_at_configured_address(server, true),
+            Input::LinkTested(server, result) => {
+                self.state.detector.link_tests.insert(server, result);
+                self.state.report_status(self.state.role_status.clone());
+            }
             Input::PeerInputPaused => {
                 self.state.pauses.note_pause(now);
                 self.state.detector.backlogged_at = Some(now.instant);
@@ -387,7 +391,7 @@ impl QuorumPeer {
 
     fn connect(&mut self, now: Now, connection: &Arc<ClientConnection>, request: &SessionRequest) -> Outcome {
         let state = &mut self.state;
-        if state.withholds_tree() {
+        if state.withholds_tree() || state.detector.cut_off_since.is_some() {
             state.outbox.abort_client(connection);
             return Ok(());
         }

@@ -10,11 +10,16 @@ use crate::time::{Instant, Millis, Now};
 use crate::wire::ids::Sid;
 
 /// Each attempt to hand over to a server doubles the wait before the next one, up to this factor.
-const WAIT_FACTOR_MAX: u64 = 64;
+pub(super) const WAIT_FACTOR_MAX: u64 = 64;
 
 /// How long a leader that does not stop pauses writes for its successor. A follower that owes an ACK for longer is behind.
 pub(super) fn pause_max(peer: &PeerState) -> Millis {
     peer.peer_timeout() * 2 / 3
+}
+
+/// A later ACK shows a slow disk. If the leader's own is as slow, that speaks against no successor.
+pub(super) fn ack_delay_max(peer: &PeerState) -> Millis {
+    pause_max(peer).max(2 * peer.detector.flush_time())
 }
 
 fn is_heard(learner: &LearnerHandler, peer: &PeerState, now: Now) -> bool {
@@ -23,7 +28,8 @@ fn is_heard(learner: &LearnerHandler, peer: &PeerState, now: Now) -> bool {
 
 /// Whether a learner serves, and is neither silent nor behind.
 pub(super) fn keeps_up(learner: &LearnerHandler, peer: &PeerState, now: Now) -> bool {
-    learner.is_serving() && is_heard(learner, peer, now) && learner.lag(now.instant) <= pause_max(peer)
+    let is_slow = learner.late_ack.is_some() || learner.lag(now.instant) > pause_max(peer);
+    learner.is_serving() && is_heard(learner, peer, now) && !is_slow
 }
 
 /// How often this server has recently handed over to another by itself. An attempt that succeeded counts too: if another is needed
@@ -96,8 +102,9 @@ impl<'a> Succession<'a> {
             |sid| self.told().filter_map(|learner| learner.sid).filter(|at| peer.is_removed_at(*at, sid)).count();
         self.candidates().filter(|(sid, learner)| is_eligible(*sid, learner)).max_by_key(|&(sid, learner)| {
             let Rank { is_available, priority } = peer.rank(sid);
+            let is_reachable = peer.role_status.link_failure(sid).is_none();
             // The criteria, the most important first.
-            (keeps_up(learner, peer, now), is_available, Reverse(removals(sid)), priority, sid)
+            (is_reachable, keeps_up(learner, peer, now), is_available, Reverse(removals(sid)), priority, sid)
         })
     }
 
@@ -142,6 +149,9 @@ impl<'a> Succession<'a> {
             Some(learner) if !learner.is_serving() => "is behind: it is still synchronising with the leader",
             Some(learner) if !is_heard(learner, peer, now) => "does not respond to the leader",
             Some(_) if peer.card(sid).is_none() => "is behind: it has only just joined",
+            Some(_) if peer.role_status.link_failure(sid).is_some() => {
+                "cannot lead, because new connections to it fail; `zkd status` says why"
+            }
             Some(_) if peer.is_draining(sid) => "is draining",
             Some(learner) if !keeps_up(learner, peer, now) => "is behind: it is slow to acknowledge writes",
             Some(_) if !self.is_quorum(OwnVote::Included, |learner| keeps_up(learner, peer, now)) => {

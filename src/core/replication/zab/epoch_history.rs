@@ -14,6 +14,7 @@ use std::fmt;
 
 use bytes::BufMut;
 
+use crate::database::storage::epochs::is_epoch_of_restore;
 use crate::wire::ids::{Epoch, Zxid};
 use crate::wire::jute::{JuteError, JuteWrite, Parsed, fail, int, long};
 
@@ -99,6 +100,13 @@ impl EpochHistory {
     #[must_use]
     pub fn last_epoch(&self) -> Option<Epoch> {
         self.starts.last().map(|start| start.epoch)
+    }
+
+    /// The epoch of the last restore or recovery in a history that ends with the txn `last`.
+    #[must_use]
+    pub fn restore_before(&self, last: Zxid) -> Option<Epoch> {
+        let mut epochs = self.starts.iter().map(|start| start.epoch);
+        epochs.rfind(|epoch| is_epoch_of_restore(*epoch) && *epoch <= last.epoch())
     }
 
     /// Adds a new epoch. It replaces an earlier attempt with the same number, and all epochs after that. Epochs that began after

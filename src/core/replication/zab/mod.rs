@@ -38,7 +38,7 @@ pub use acks::Acks;
 pub use auth_packet::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
 pub use committed_history::CommittedHistory;
 pub use digest_message::DigestMessage;
-pub use election::{CallRefusal, Election, ElectionConfig, ElectionLink, Fit, LinkStep, Support};
+pub use election::{CallRefusal, Election, ElectionConfig, ElectionLink, Fit, LeaderLoss, LinkStep, Support};
 pub use ensemble::{Ensemble, EnsembleError};
 pub use ensemble_record::EnsembleRecord;
 pub use epoch_history::{EnsembleId, EpochHistory, EpochStart};

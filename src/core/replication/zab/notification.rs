@@ -124,12 +124,17 @@ pub struct Notification {
     pub second_config: Option<Bytes>,
     /// What the sender can do. A mark at the end shows zkd.
     pub features: PeerFeatures,
+    /// Whether the sender still follows the leader in its vote, but finds it silent (rule F1 of docs/internals/replication.md).
+    pub doubts_leader: bool,
     /// What the sender knows to be committed. Only 0.7.0 and later tell it, after that mark.
     pub committed: Option<CommittedHistory>,
 }
 
 /// Marks the notifications of zkd. As a message of its own, it is a heartbeat on an election connection.
 pub const ELECTION_HEARTBEAT: &[u8; 4] = b"hbt2";
+
+/// Follows that mark if the sender finds its leader silent.
+const DOUBT_MARK: &[u8; 4] = b"slnt";
 
 /// The version with a configuration.
 pub(super) const NOTIFICATION_VERSION: i32 = 2;
@@ -167,12 +172,18 @@ impl Notification {
         let (input, epoch) = if input.is_empty() { (input, i64::from(zxid.epoch())) } else { long(input)? };
         let vote = Vote { leader, zxid, round, epoch };
         let (input, version) = if input.len() < 5 { (input, 0) } else { int(input)? };
+        let mut notification = Self {
+            state,
+            vote,
+            version,
+            config: None,
+            second_config: None,
+            features: PeerFeatures::Apache,
+            doubts_leader: false,
+            committed: None,
+        };
         if version < NOTIFICATION_VERSION {
-            let features = PeerFeatures::Apache;
-            return Ok((
-                input,
-                Self { state, vote, version, config: None, second_config: None, features, committed: None },
-            ));
+            return Ok((input, notification));
         }
         let (input, config) = text(whole, input)?;
         // More may follow from newer versions, and is ignored.
@@ -180,9 +191,15 @@ impl Notification {
             Ok((rest, second_config)) => (rest, Some(second_config)),
             Err(_) => (input, None),
         };
-        let features = if input.starts_with(ELECTION_HEARTBEAT) { PeerFeatures::V0_6 } else { PeerFeatures::Apache };
-        let committed = input.strip_prefix(ELECTION_HEARTBEAT).and_then(CommittedHistory::decode);
-        Ok((input, Self { state, vote, version, config: Some(config), second_config, features, committed }))
+        notification.config = Some(config);
+        notification.second_config = second_config;
+        if let Some(of_zkd) = input.strip_prefix(ELECTION_HEARTBEAT) {
+            let after_doubt = of_zkd.strip_prefix(DOUBT_MARK);
+            notification.features = PeerFeatures::V0_6;
+            notification.doubts_leader = after_doubt.is_some();
+            notification.committed = CommittedHistory::decode(after_doubt.unwrap_or(of_zkd));
+        }
+        Ok((input, notification))
     }
 
     /// Appends the message, with its length before it.
@@ -201,6 +218,9 @@ impl Notification {
             }
             if self.features.is_zkd() {
                 body.extend_from_slice(ELECTION_HEARTBEAT);
+                if self.doubts_leader {
+                    body.extend_from_slice(DOUBT_MARK);
+                }
                 if let Some(committed) = &self.committed {
                     committed.encode(&mut body);
                 }
@@ -318,6 +338,7 @@ mod tests {
         let config = Some(Bytes::from_static(b"version=0"));
         let today = Notification {
             committed: None,
+            doubts_leader: false,
             state: PeerState::Leading,
             vote: vote(),
             version: 2,
@@ -333,6 +354,9 @@ mod tests {
             ..today.clone()
         };
         let both = encoded(&pending);
+        let doubt =
+            Notification { doubts_leader: true, committed: Some(CommittedHistory::default()), ..pending.clone() };
+        assert_eq!(Notification::decode(&encoded(&doubt)), Ok(doubt));
         assert_eq!(Notification::decode(&both), Ok(pending));
         assert_eq!(Notification::decode(&both.slice(..both.len() - 5)), Ok(today.clone()), "as Apache reads it");
         let old = Notification { version: 0, config: None, ..today.clone() };

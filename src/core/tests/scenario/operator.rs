@@ -47,6 +47,9 @@ impl World {
 }
 
 fn describe(status: &RoleStatus) -> String {
+    if status.is_cut_off {
+        return "cut off".to_owned();
+    }
     let card = |(sid, card): (&Sid, &MemberCard)| {
         format!("; {} has priority {}{}", sid.0, card.leader_priority, if card.draining { ", draining" } else { "" })
     };

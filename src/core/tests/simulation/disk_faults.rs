@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use zkd_core::database::storage::disk::write_text;
 use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
 use zkd_core::database::storage::last_logged::write_last_logged;
 
@@ -46,6 +47,16 @@ impl World {
         }
     }
 
+    /// An observer has made a promise to a candidate that failed before any voter had stored that epoch. Crashes alone hit that
+    /// moment too seldom.
+    fn raise_promise(&mut self, node: usize) {
+        let disk = &*self.servers[node].disk;
+        let Ok(Some(accepted)) = read_epoch(disk, EpochFile::Accepted) else { return };
+        let later = accepted + self.random.i32(1..8);
+        self.trace(|world| format!("{} has accepted the epoch {later}", world.name(node)));
+        let _disk_is_full = write_text(disk, EpochFile::Accepted.name(), &later.to_string());
+    }
+
     /// Stops a server, and removes or replaces files. Only one server at a time recovers from that.
     pub(crate) fn lose_files(&mut self, node: usize) {
         let server = &self.servers[node];
@@ -62,6 +73,10 @@ impl World {
             self.die(node, Death::PowerCut);
         }
         if loss == Loss::OldDisk && self.servers[node].old_disk.is_none() {
+            // An Apache leader does not step down for such an observer.
+            if self.invariants.members.in_force.is_observer(sid(node)) && !self.plan.has_members_without_leases() {
+                self.raise_promise(node);
+            }
             let server = &mut self.servers[node];
             server.old_disk = Some(server.disk.copy());
             return;

@@ -203,6 +203,7 @@ impl Environment for World {
 
     fn dial(&mut self, node: usize, link: LinkId, to: Sid, door: LearnerPort, timeout: Millis) {
         self.process(node).dial_timeout = ms(timeout.0);
+        self.note_dial(node);
         self.connect(node, node_of(to), Purpose::Follow(link, to, door));
     }
 

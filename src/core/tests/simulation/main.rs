@@ -32,6 +32,7 @@ mod older_peers;
 mod operations;
 mod operator;
 mod oracle;
+mod outage;
 mod plan;
 mod program;
 mod quorum;

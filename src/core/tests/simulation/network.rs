@@ -110,6 +110,8 @@ impl Network {
 pub(crate) const DIAL_TIMEOUT: Us = ms(800);
 /// How long TCP retransmits at most before it gives a connection up.
 pub(crate) const TCP_TIMEOUT_MAX: Us = ms(8000);
+/// How long after the end of a partition the bytes that it has held back arrive, at most.
+pub(crate) const RETRANSMISSION_MAX: Us = ms(200);
 
 impl World {
     fn latency(&mut self, from: usize, to: usize) -> Us {
@@ -126,9 +128,17 @@ impl World {
         if let Purpose::Follow(..) = purpose { self.process(from).dial_timeout } else { DIAL_TIMEOUT }
     }
 
+    fn has_local_proxy(&self, purpose: Purpose) -> bool {
+        self.plan.has_local_proxies && purpose != Purpose::Client
+    }
+
     /// Begins to connect. The result is an event.
     pub(crate) fn connect(&mut self, from: usize, to: usize, purpose: Purpose) {
         let boot = self.boot_of(from);
+        if self.has_local_proxy(purpose) {
+            let at = self.now + self.latency(from, from) + self.slowness.of_connect(from);
+            return self.schedule.at(at, Event::Secured { from, boot, to, purpose });
+        }
         let at = self.now + self.round_trip(from, to) + self.slowness.of_connect(from);
         let until = self.now + self.dial_timeout(from, purpose);
         if matches!(purpose, Purpose::Follow(..)) && at > until {
@@ -187,7 +197,11 @@ impl World {
         let end = |node, boot| End { node, boot, open: true };
         let ends = [end(from, self.boot_of(from)), end(to, self.boot_of(to))];
         let conn = self.network.conns.len();
-        self.network.conns.push(Connection { kind, ends, streams: [ByteStream::default(), ByteStream::default()] });
+        // A local proxy has still to connect, and to make its handshakes.
+        let round_trips = if self.has_local_proxy(purpose) { 1 + self.plan.distance.handshake_round_trips } else { 0 };
+        let one_way = self.plan.distance.one_way(from, to);
+        let stream = || ByteStream { next_at: self.now + (2 * round_trips + 1) * one_way, ..ByteStream::default() };
+        self.network.conns.push(Connection { kind, ends, streams: [stream(), stream()] });
         conn
     }
 
@@ -261,7 +275,9 @@ impl World {
     /// One end gives up if its bytes are still held back or lost.
     pub(crate) fn time_out(&mut self, conn: ConnId, end: usize) {
         let stream = &mut self.network.conns[conn].streams[end];
-        if stream.held.is_empty() && !stream.lost {
+        // Real TCP waits for minutes, so it outlasts a short outage.
+        let is_overdue = !stream.held.is_empty() && self.outage.is_none();
+        if !is_overdue && !stream.lost {
             return;
         }
         stream.held.clear();
@@ -308,7 +324,7 @@ impl World {
                 if stream.held.is_empty() || std::mem::replace(&mut stream.releasing, true) {
                     continue;
                 }
-                let at = self.now + self.random.u64(1..ms(200));
+                let at = self.now + self.random.u64(1..RETRANSMISSION_MAX);
                 self.schedule.at(at, Event::Release { conn, from_end });
             }
         }

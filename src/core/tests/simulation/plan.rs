@@ -158,6 +158,8 @@ pub(crate) struct Plan {
     pub(crate) timing: Timing,
     /// A proxy before each port accepts every connection, and closes it if nothing listens behind it.
     pub(crate) has_proxies: bool,
+    /// Each server also calls the others through a proxy on its own host, which accepts at once and so hides the distance.
+    pub(crate) has_local_proxies: bool,
     pub(crate) history_txns: usize,
     pub(crate) sync_from_log: bool,
     pub(crate) force_snapshot: bool,
@@ -280,6 +282,7 @@ impl Plan {
             tick_ms,
             timing: Timing::draw(random),
             has_proxies: random.u32(0..4) == 0,
+            has_local_proxies: false,
             history_txns: *pick(random, &[3, 10, 50, 500]),
             sync_from_log: random.u32(0..4) > 0,
             force_snapshot: random.u32(0..10) == 0,
@@ -345,6 +348,8 @@ impl Plan {
         if extra.bool() && is_plain && plan.apache_nodes.is_none() && !has_watcher {
             plan.weights.wrong_tree = extra.u32(4..=24);
         }
+        // Apache asks for a call back with each message, so behind such proxies it elects only by luck.
+        plan.has_local_proxies = plan.has_proxies && plan.apache_nodes.is_none() && extra.u32(0..3) > 0;
         plan
     }
 
@@ -380,7 +385,7 @@ impl Plan {
     pub(crate) fn line(&self) -> String {
         format!(
             "{} voters, {} observers{}, {} outside{}, {} clients, tick {} ms, window {} txns, snapshot every {}, network {} us, {:?}, flush {} us, \
-             {:?}, peer timeout {} ms, {:?}, {:?}, Apache {:?}, limits {:?}{}{}{}{}{}{}{}{}",
+             {:?}, peer timeout {} ms, {:?}, {:?}, Apache {:?}, limits {:?}{}{}{}{}{}{}{}{}{}",
             self.voters,
             self.observers,
             if self.observer_masters { " with masters" } else { "" },
@@ -404,6 +409,7 @@ impl Plan {
             if self.local_sessions { ", local sessions" } else { "" },
             if self.keeps_connections { "" } else { ", connections close with the role" },
             if self.has_proxies { ", proxies" } else { "" },
+            if self.has_local_proxies { " at both ends" } else { "" },
             if self.has_oracle { ", an oracle" } else { "" },
             if self.weights.bit_rot > 0 { ", bit rot" } else { "" },
             if self.operator_every.is_some() { ", an operator" } else { "" },

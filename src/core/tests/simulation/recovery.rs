@@ -57,10 +57,17 @@ impl World {
                     self.stop_clients();
                 }
             }
+            Phase::Quiet if let Some(outage) = self.outage => {
+                if self.judge_outage(outage) {
+                    self.enter(Phase::Over);
+                }
+            }
             Phase::Quiet => {
                 if self.is_same_everywhere() && self.do_alarms_fit_the_trees() {
                     self.verify();
-                    self.enter(Phase::Over);
+                    if !self.begin_outage() {
+                        self.enter(Phase::Over);
+                    }
                 }
             }
             Phase::Over => {}

@@ -26,12 +26,14 @@ const TRANSFER: Us = ms(100);
 /// How long an observer waits for an observer master that does not respond.
 const MASTER_TIMEOUT: Us = ms(1300);
 
-/// The members without a role that have heard of the working leader.
+/// The members outside its epoch that have heard of the working leader.
 #[derive(Default)]
 pub(crate) struct Rejoining {
     joiners: BTreeMap<usize, Joiner>,
     /// The processes that were running when the faults ended.
     old_boots: Vec<u32>,
+    /// When each server has last called a leader.
+    dialled_at: BTreeMap<usize, Us>,
     /// The members that have met an old connection of their own at a leader. They may avoid it even in its next epoch.
     delayed: BTreeSet<usize>,
 }
@@ -50,6 +52,11 @@ impl World {
     /// The faults end now.
     pub(crate) fn expect_rejoining(&mut self) {
         self.rejoining.old_boots = self.servers.iter().map(|server| server.boots).collect();
+    }
+
+    /// A server begins an attempt to join a leader.
+    pub(crate) fn note_dial(&mut self, node: usize) {
+        self.rejoining.dialled_at.insert(node, self.now);
     }
 
     /// Looks at an input that a server is about to handle.
@@ -104,7 +111,7 @@ impl World {
         let leader_works = self.servers[joiner.leader].process.is_some()
             && of_leader.mode == Mode::Leader
             && of_leader.epoch == joiner.epoch;
-        leader_works && self.runs(node, joiner.boot) && self.invariants.role_status[node].epoch == 0
+        leader_works && self.runs(node, joiner.boot) && self.invariants.role_status[node].epoch < joiner.epoch
     }
 
     pub(crate) fn check_rejoining(&mut self) {
@@ -157,15 +164,8 @@ impl World {
         self.network.ends_of(leader, self.boot_of(leader)).iter().any(is_forgotten)
     }
 
-    /// The timeouts that a fault may have left running. A member that was simply restarted has none.
+    /// The timeouts that a fault may have left running. A member that was restarted, or has only looked for a leader, has none.
     fn aftermath(&self, node: usize) -> Us {
-        let had_old_connection = self.rejoining.delayed.contains(&node);
-        let has_old_process = self.rejoining.old_boots[node] == self.boot_of(node);
-        // A leader that gives up notifies only the members (E7). Any other server learns it when its attempt to join fails.
-        let is_member = self.invariants.members.in_force.server(sid(node)).is_some();
-        if !had_old_connection && !has_old_process && is_member {
-            return 0;
-        }
         let plan = &self.plan;
         let tick = ms(plan.tick_ms);
         // The leader makes sure that an earlier connection is not another server with the same ID.
@@ -173,6 +173,20 @@ impl World {
         // One attempt to join can fail, and then the member avoids that leader for a while (E6).
         let attempt = tick * u64::from(plan.timing.init_limit.max(plan.timing.connect_limit));
         let avoids = tick.max(5 * ms(plan.timing.election.finalize_wait.0));
-        duplicate + attempt + avoids * 3 / 2
+        let failed_attempt = attempt + avoids * 3 / 2;
+        if self.invariants.role_status[node].epoch > 0 {
+            // It still serves in an earlier epoch, at most until its leader or its quorum has been silent for `syncLimit`.
+            return tick * u64::from(plan.timing.sync_limit + 1) + duplicate + failed_attempt;
+        }
+        let had_old_connection = self.rejoining.delayed.contains(&node);
+        let has_old_process = self.rejoining.old_boots[node] == self.boot_of(node);
+        let has_old_attempt = self.rejoining.dialled_at.get(&node).is_some_and(|at| self.now < at + failed_attempt);
+        // A leader that gives up notifies only the members (E7). Any other server learns it when its attempt to join fails.
+        let is_member = self.invariants.members.in_force.server(sid(node)).is_some();
+        if had_old_connection || (has_old_process && has_old_attempt) || !is_member {
+            duplicate + failed_attempt
+        } else {
+            0
+        }
     }
 }

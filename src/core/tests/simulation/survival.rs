@@ -73,7 +73,8 @@ impl World {
     pub(crate) fn is_quorum_lost(&self) -> bool {
         let has_rot = self.servers.iter().any(|server| server.rot != Rot::Never);
         let changes_members = self.plan.reconfigures || self.plan.new_lines.is_some();
-        let is_hopeless = (changes_members || has_rot) && self.servers.iter().any(|server| server.is_lost);
+        let is_hopeless =
+            (changes_members || has_rot || self.may_assume_data()) && self.servers.iter().any(|server| server.is_lost);
         (is_hopeless || self.invariants.members.are_files_outdated)
             && !self.are_a_quorum(&(0..self.servers.len()).collect())
             && self.now - self.phase_since > self.survival_bound() / 2
@@ -121,6 +122,12 @@ impl World {
         self.survival.survivors.len() > before
     }
 
+    /// Apache and earlier releases do not tell which voters have had data, nor does a record that is lost. Then each empty voter may
+    /// have had some (L1).
+    fn may_assume_data(&self) -> bool {
+        self.plan.has_members_without_leases() || self.locks.has_lost_record
+    }
+
     fn are_a_quorum(&self, survivors: &BTreeSet<usize>) -> bool {
         let votes = |sid| survivors.contains(&node_of(sid)) && self.can_vote(node_of(sid));
         if survivors.iter().any(|node| self.awaits_newer_members(*node, survivors)) {
@@ -151,12 +158,11 @@ impl World {
             }
         }
         // A voter that has forgotten its data cannot stand in for the ones that are down.
-        // Apache and earlier releases do not tell which voters have had data, so beside them each empty one may have.
-        let is_mixed = self.plan.older_peers.is_some() || self.plan.apache_nodes.is_some();
         let has_joined = |node: usize| {
             read_epoch(&self.servers[node].disk.copy(), EpochFile::Current).is_ok_and(|epoch| epoch > Some(0))
         };
-        let may_look_emptied = |node| is_mixed && !has_joined(node) && survivors.iter().any(|other| has_joined(*other));
+        let may_look_emptied =
+            |node| self.may_assume_data() && !has_joined(node) && survivors.iter().any(|other| has_joined(*other));
         let has_forgotten = |sid| self.recovering == Some(node_of(sid)) || may_look_emptied(node_of(sid));
         let may_hide_writes = |members: &Ensemble| {
             let is_one_forgetful = members.voters().any(|sid| votes(sid) && has_forgotten(sid));

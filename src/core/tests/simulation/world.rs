@@ -14,6 +14,7 @@ use super::locks::Locks;
 use super::network::{ConnectionKind, Network};
 use super::operations::RunningChange;
 use super::oracle::Oracle;
+use super::outage::Outage;
 use super::plan::{Plan, sid};
 use super::rejoining::Rejoining;
 use super::requests::ANCHOR;
@@ -63,6 +64,7 @@ pub(crate) struct World {
     pub(crate) slowness: Slowness,
     pub(crate) lag: Lag,
     pub(crate) rejoining: Rejoining,
+    pub(crate) outage: Option<Outage>,
     pub(crate) wrong_tree: WrongTree,
     pub(crate) hung_disk: Option<HungDisk>,
     /// The server that stays down until the faults end.
@@ -113,6 +115,7 @@ impl World {
             lag: Lag::default(),
             rejoining: Rejoining::default(),
             wrong_tree: WrongTree::default(),
+            outage: None,
             hung_disk: None,
             in_maintenance: None,
             visit_until: 0,

@@ -7,6 +7,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use zkd_core::replication::zab::{HELLO_ADDRESS_BYTES_MAX, Hello, NOTIFICATION_BYTES_MAX};
 
 use crate::net::ensemble_addresses::EnsembleAddresses;
+use crate::net::link_tests::TEST_MARK;
 use crate::security::tls::Stream;
 
 /// This server's hello: its id, and the addresses at which others can connect to it. Addresses that do not fit are left
@@ -23,11 +24,15 @@ pub(super) fn encode_hello(own: &EnsembleAddresses) -> Vec<u8> {
     hello
 }
 
-pub(super) async fn read_hello(stream: &mut Stream) -> io::Result<Hello> {
+/// `None`: the caller only tests this port.
+pub(super) async fn read_hello(stream: &mut Stream) -> io::Result<Option<Hello>> {
     let mut bytes = BytesMut::with_capacity(64);
     loop {
+        if *bytes == TEST_MARK {
+            return Ok(None);
+        }
         match Hello::decode(&bytes) {
-            Ok(Some((length, hello))) if length == bytes.len() => return Ok(hello),
+            Ok(Some((length, hello))) if length == bytes.len() => return Ok(Some(hello)),
             Ok(Some(_)) => return Err(io::Error::other("unexpected data after the initial message")),
             Ok(None) => {}
             Err(error) => return Err(io::Error::other(error.to_string())),

@@ -30,6 +30,7 @@ use self::framing::{encode_hello, read_hello, read_message};
 use super::PeerInputSink;
 use super::ensemble_addresses::{EnsembleAddresses, MemberChanges};
 use super::exposure::warn_if_exposed;
+use super::link_tests::LinkTests;
 use super::quorum_sasl::QuorumSasl;
 use crate::security::tls::{PeerCertificate, QuorumTls, Stream};
 use crate::sockets::connect::connect;
@@ -74,6 +75,7 @@ struct ElectionShared {
     foreign_addresses: watch::Sender<BTreeSet<String>>,
     addresses: Arc<EnsembleAddresses>,
     inputs: Arc<dyn PeerInputSink>,
+    link_tests: Arc<LinkTests>,
     runtime: Handle,
     /// The origin of the links' clock.
     opened_at: std::time::Instant,
@@ -122,7 +124,12 @@ impl ElectionPort {
         config: ElectionPortConfig,
         addresses: Arc<EnsembleAddresses>,
         inputs: Arc<dyn PeerInputSink>,
+        link_tests: Arc<LinkTests>,
     ) -> io::Result<Self> {
+        // A server that listens on all addresses would not know from which one to call.
+        for own in addresses.own_election() {
+            tokio::spawn(cache_addresses(HostPort::host_of(&own).to_owned()));
+        }
         let listen_at = addresses.listen_elections();
         let count = listen_at.len();
         let (listen_addresses, wanted) = watch::channel(listen_at);
@@ -132,6 +139,7 @@ impl ElectionPort {
             foreign_addresses: watch::Sender::default(),
             addresses,
             inputs,
+            link_tests,
             runtime: Handle::current(),
             opened_at: std::time::Instant::now(),
             servers: Mutex::default(),
@@ -176,6 +184,7 @@ impl ElectionPort {
             shared.foreign_addresses.send_modify(BTreeSet::clear);
             shared.listen_addresses.send_replace(listen_at);
         }
+        shared.link_tests.update_targets();
         for sid in left {
             shared.drive(sid, |server, _| server.link.disconnect());
         }
@@ -266,7 +275,9 @@ impl ElectionShared {
         socket.set_nodelay(true)?;
         self.set_up(&socket)?;
         let (mut stream, certificate) = self.config.quorum_tls.accept(socket, self.addresses.hosts()).await?;
-        let hello = timeout(self.config.hello, read_hello(&mut stream)).await??;
+        let Some(hello) = timeout(self.config.hello, read_hello(&mut stream)).await?? else {
+            return self.link_tests.respond(stream, &certificate).await;
+        };
         let sid =
             Sid::new(hello.sid).ok_or_else(|| io::Error::other(format!("{} is not a valid server id", hello.sid)))?;
         let received = self.config.sasl.accept(&mut stream, &self.addresses, self.config.hello).await?;
@@ -381,7 +392,7 @@ impl ElectionShared {
     async fn connect(&self, sid: Sid, announced: Vec<String>) -> io::Result<NewConnection> {
         let configured = self.addresses.election(sid);
         let addresses = if announced.is_empty() { &configured } else { &announced };
-        let socket = connect(addresses, self.config.connect).await?;
+        let socket = connect(addresses, &self.addresses.sources(), self.config.connect).await?;
         self.set_up(&socket)?;
         let ip = socket.peer_addr()?.ip();
         // The certificate has to match a configured address if there is one: an announced address proves nothing.
@@ -436,11 +447,15 @@ impl ElectionShared {
         let mut reader = received.as_slice().chain(reader);
         let receive = async {
             let mut is_at_configured_address = false;
+            let mut is_introduced = false;
             loop {
                 let message = read_message(&mut reader).await?;
                 match Notification::decode(&message) {
                     Ok(notification) => {
                         self.drive_connection(sid, number, |link, now| link.heard(now, Some(&notification)));
+                        if !std::mem::replace(&mut is_introduced, true) {
+                            self.link_tests.note_introduction(sid, &notification);
+                        }
                         // The cache of names may learn the address only after the connection was made.
                         if !is_at_configured_address && self.addresses.is_configured_at(sid, other.ip) {
                             is_at_configured_address = true;

@@ -44,13 +44,17 @@ async fn open(me: i64, members: &Membership) -> (ElectionPort, UnboundedReceiver
     };
     let (sender, inputs) = unbounded_channel();
     let addresses = Arc::new(EnsembleAddresses::new(Sid(me), false, None, members.clone()));
-    let port = ElectionPort::open(config, addresses, Arc::new(Inputs(sender))).await.expect("a free port");
+    let sink: Arc<dyn PeerInputSink> = Arc::new(Inputs(sender));
+    let listeners = Arc::new(crate::net::LearnerListeners::new(Arc::clone(&addresses)));
+    let link_tests = LinkTests::new(config.clone(), Arc::clone(&addresses), listeners, Arc::clone(&sink));
+    let port = ElectionPort::open(config, addresses, sink, Arc::new(link_tests)).await.expect("a free port");
     (port, inputs)
 }
 
 fn vote_of(round: i64) -> Notification {
     let vote = Vote { leader: 2, zxid: Zxid::ZERO, round, epoch: 1 };
     Notification {
+        doubts_leader: false,
         committed: None,
         state: PeerState::Following,
         vote,

@@ -8,11 +8,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use socket2::SockRef;
+use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use zkd_core::database::pipeline::SharedDatabase;
 use zkd_core::metrics::{BasicSummary, LearnerMetrics, ListedLearner, Metrics, ObserverConnection};
-use zkd_core::replication::peer::Input;
+use zkd_core::replication::peer::{Input, LearnerPort};
 use zkd_core::replication::zab::{FromLearnerDecoder, LearnerInfo, Packet, Proof, Standing};
 use zkd_core::wire::ids::{LinkId, Sid};
 
@@ -20,9 +22,10 @@ use super::queue_limit::QueueLimit;
 use super::receiver::{is_unreadable, receive_from_learner};
 use super::sender::{PacketWriter, send_all};
 use super::signs_of_life::SharedSender;
-use super::{KnownLearner, Learners, Link, QuorumPortConfig};
+use super::{KnownLearner, LearnerListeners, Learners, Link, QuorumPortConfig};
 use crate::net::PeerInputSink;
 use crate::net::ensemble_addresses::EnsembleAddresses;
+use crate::net::link_tests::{TEST_MARK, TestResponse, read_request, write_response};
 use crate::security::tls::{PeerCertificate, Stream};
 use crate::security::wall_clock;
 use crate::sockets::listen::listen_for_servers;
@@ -43,14 +46,18 @@ pub(super) struct LearnerAcceptor {
     pub(super) database: SharedDatabase,
     pub(super) inputs: Arc<dyn PeerInputSink>,
     pub(super) learners: Arc<Learners>,
+    pub(super) listeners: Arc<LearnerListeners>,
     pub(super) metrics: Arc<Metrics>,
 }
 
 impl LearnerAcceptor {
     /// Accepts learners at `address` until the task is stopped.
-    pub(super) async fn serve(self: Arc<Self>, address: String) {
+    pub(super) async fn serve(self: Arc<Self>, port: LearnerPort, address: String) {
         let listener = listen(&address).await;
-        tracing::info!(address, "listening for learners");
+        let _open = (port == LearnerPort::Quorum).then(|| self.listeners.note_open_quorum_address());
+        if self.listeners.admits_at(port) {
+            tracing::info!(address, "listening for learners");
+        }
         loop {
             let accepted = listener.accept().await.and_then(|(stream, from)| {
                 stream.set_nodelay(true)?;
@@ -60,7 +67,7 @@ impl LearnerAcceptor {
             match accepted {
                 Ok((stream, from)) => {
                     tracing::debug!(%from, "a learner connects");
-                    self.admit(stream, from);
+                    self.admit(port, stream, from);
                 }
                 Err(error) => {
                     tracing::warn!(address, %error, "cannot accept a learner's connection; trying again");
@@ -71,7 +78,7 @@ impl LearnerAcceptor {
     }
 
     /// Serves a new connection in a task of its own.
-    fn admit(self: &Arc<Self>, socket: TcpStream, from: SocketAddr) {
+    fn admit(self: &Arc<Self>, port: LearnerPort, socket: TcpStream, from: SocketAddr) {
         let link = LinkId(self.learners.next.fetch_add(1, Relaxed));
         let (queue, outgoing) = mpsc::unbounded_channel();
         let unsent = Arc::new(AtomicUsize::new(0));
@@ -84,9 +91,9 @@ impl LearnerAcceptor {
         let task_sender = Arc::clone(&sender);
         let mut links = self.learners.links.lock();
         let task = tokio::spawn(async move {
-            let Self { config, addresses, database, inputs, learners, metrics } = &*acceptor;
+            let Self { config, addresses, database, inputs, learners, listeners, metrics } = &*acceptor;
             // `authenticate` has logged the reason.
-            let Ok(Authenticated { stream, certificate, received }) = acceptor.authenticate(socket).await else {
+            let Ok(Some(Authenticated { stream, certificate, received })) = acceptor.authenticate(socket).await else {
                 learners.links.lock().remove(&link);
                 return;
             };
@@ -94,7 +101,11 @@ impl LearnerAcceptor {
             {
                 // `QuorumPort::listen` closes all connections under this lock. So either it has removed this one before, or it
                 // will close it after the event loop knows it.
-                let links = learners.links.lock();
+                let mut links = learners.links.lock();
+                if !listeners.admits_at(port) {
+                    // The port is open only for a test.
+                    links.remove(&link);
+                }
                 if !links.contains_key(&link) {
                     return;
                 }
@@ -155,11 +166,21 @@ impl LearnerAcceptor {
         links.insert(link, Link { queue, unsent, learner, known, socket: to_reset, sender, task });
     }
 
-    /// Performs the TLS handshake and SASL authentication, as configured.
-    async fn authenticate(&self, socket: TcpStream) -> io::Result<Authenticated> {
+    /// Performs the TLS handshake and SASL authentication, as configured. `None`: the caller has only tested the port.
+    async fn authenticate(&self, socket: TcpStream) -> io::Result<Option<Authenticated>> {
         let (mut stream, certificate) = self.config.quorum_tls.accept(socket, self.addresses.hosts()).await?;
-        let received = self.config.sasl.accept(&mut stream, &self.addresses, self.config.connect).await?;
-        Ok(Authenticated { stream, certificate, received })
+        let mut received = self.config.sasl.accept(&mut stream, &self.addresses, self.config.connect).await?;
+        if received.is_empty() {
+            received.resize(TEST_MARK.len(), 0);
+            timeout(self.config.connect, stream.read_exact(&mut received)).await??;
+        }
+        if received == TEST_MARK {
+            timeout(self.config.connect, read_request(&mut stream, &received)).await??;
+            write_response(&mut stream, self.addresses.me(), TestResponse::Accepted).await?;
+            stream.close_gracefully().await;
+            return Ok(None);
+        }
+        Ok(Some(Authenticated { stream, certificate, received }))
     }
 
     /// Tells the event loop and `zkd status` when a learner's certificate proves other hosts. That depends on the names in the
@@ -194,7 +215,7 @@ impl LearnerAcceptor {
 struct Authenticated {
     stream: Stream,
     certificate: PeerCertificate,
-    /// Any bytes that the learner has sent in place of a SASL packet.
+    /// The first bytes of its first packet.
     received: Vec<u8>,
 }
 

@@ -4,6 +4,7 @@
 //! These modules make no protocol decisions. They turn bytes into packets for the event loop, and send its output in order.
 
 mod learners;
+mod listeners;
 mod pacing;
 mod queue_limit;
 mod receiver;
@@ -17,11 +18,12 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+pub use listeners::LearnerListeners;
 use parking_lot::Mutex;
 pub use receiver::bytes_from_leaders;
 use socket2::{SockRef, Socket};
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use zkd_core::database::pipeline::SharedDatabase;
@@ -80,10 +82,7 @@ pub struct QuorumPort {
     inputs: Arc<dyn PeerInputSink>,
     runtime: Handle,
     learners: Arc<Learners>,
-    /// The port that is open to learners, if any.
-    port: Option<LearnerPort>,
-    /// Where that port listens.
-    listen_addresses: watch::Sender<Vec<String>>,
+    listeners: Arc<LearnerListeners>,
     /// The connection to the leader or observer master.
     leader: Option<(LinkId, Link)>,
     pacing: Pacing,
@@ -138,7 +137,7 @@ impl QuorumPort {
         metrics: Arc<Metrics>,
         runtime: Handle,
     ) -> Self {
-        let (listen_addresses, wanted) = watch::channel(Vec::new());
+        let listeners = Arc::new(LearnerListeners::new(Arc::clone(&addresses)));
         let learners: Arc<Learners> = Arc::default();
         let acceptor = learners::LearnerAcceptor {
             config: config.clone(),
@@ -146,10 +145,16 @@ impl QuorumPort {
             database: Arc::clone(&database),
             inputs: Arc::clone(&inputs),
             learners: Arc::clone(&learners),
+            listeners: Arc::clone(&listeners),
             metrics,
         };
         let acceptor = Arc::new(acceptor);
-        runtime.spawn(keep_listening(wanted, move |address| Arc::clone(&acceptor).serve(address)));
+        for port in [LearnerPort::Quorum, LearnerPort::ObserverMaster] {
+            let acceptor = Arc::clone(&acceptor);
+            runtime.spawn(keep_listening(listeners.wanted(port), move |address| {
+                Arc::clone(&acceptor).serve(port, address)
+            }));
+        }
         Self {
             config,
             addresses,
@@ -157,12 +162,17 @@ impl QuorumPort {
             inputs,
             runtime,
             learners,
-            port: None,
-            listen_addresses,
+            listeners,
             leader: None,
             pacing: Pacing::default(),
             signs_of_life: SignsOfLife::default(),
         }
+    }
+
+    /// The handle with which a test opens the quorum port.
+    #[must_use]
+    pub fn listeners(&self) -> Arc<LearnerListeners> {
+        Arc::clone(&self.listeners)
     }
 
     /// Opens this port for learners and closes any other; closes the connections of all learners.
@@ -175,22 +185,12 @@ impl QuorumPort {
             let _orderly_end_instead = socket.set_linger(Some(Duration::ZERO));
         }
         drop(links);
-        self.port = port;
-        let listen_at = port.map_or_else(Vec::new, |port| self.addresses.listen_learners(port));
-        self.listen_addresses.send_replace(listen_at);
+        self.listeners.set_role(port);
     }
 
     /// Listens on this server's current addresses after the members have changed. Connected learners stay connected.
     pub fn update_listen_addresses(&self) {
-        let Some(port) = self.port else { return };
-        let listen_at = self.addresses.listen_learners(port);
-        self.listen_addresses.send_if_modified(|before| {
-            let is_changed = !before.is_empty() && *before != listen_at;
-            if is_changed {
-                *before = listen_at;
-            }
-            is_changed
-        });
+        self.listeners.update();
     }
 
     /// Sends bytes to a learner. Closes the connection instead if its queue is already too long.
@@ -286,7 +286,7 @@ impl QuorumPort {
 
     /// Sends the queued bytes to all learners, for at most `time_limit`, and closes all connections and the port.
     pub async fn flush_and_close(&mut self, time_limit: Duration) {
-        self.listen_addresses.send_replace(Vec::new());
+        self.listeners.set_role(None);
         self.leader = None;
         let links = std::mem::take(&mut *self.learners.links.lock());
         let all_sent = async {
@@ -308,9 +308,10 @@ impl QuorumPort {
         let (database, counted) = (Arc::clone(&self.database), Arc::clone(&unsent));
         let sender = Arc::<SharedSender>::default();
         let task_sender = Arc::clone(&sender);
+        let sources = self.addresses.sources();
         let task = self.runtime.spawn(async move {
             let ended = async {
-                let socket = connect(&addresses, time_limit).await?;
+                let socket = connect(&addresses, &sources, time_limit).await?;
                 SockRef::from(&socket).set_keepalive(config.keep_alive)?;
                 let (mut stream, certificate) = config.quorum_tls.connect(socket, &addresses).await?;
                 config.sasl.authenticate_to(&mut stream, &addresses, config.connect).await?;

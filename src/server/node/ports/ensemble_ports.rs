@@ -10,7 +10,8 @@ use zkd_core::replication::peer::Output;
 use zkd_core::replication::zab::Membership;
 use zkd_core::wire::ids::Sid;
 use zkd_io::net::{
-    ClientPort, ElectionPort, ElectionPortConfig, EnsembleAddresses, PeerInputSink, QuorumPort, QuorumPortConfig,
+    ClientPort, ElectionPort, ElectionPortConfig, EnsembleAddresses, LinkTests, PeerInputSink, QuorumPort,
+    QuorumPortConfig,
 };
 
 use crate::admin::ServerView;
@@ -51,18 +52,25 @@ impl EnsemblePorts {
             EnsembleAddresses::new(ensemble.me, own.quorum.listen_on_all, own.quorum.observer_master_port, membership);
         let addresses = Arc::new(addresses.with_own_server(own.own_server_entry.clone()));
         let inputs: Arc<dyn PeerInputSink> = Arc::new(event_loop.clone());
-        let config = ElectionPortConfig { quorum_tls: quorum_tls.clone(), ..ensemble.election.clone() };
-        let open = ElectionPort::open(config, Arc::clone(&addresses), Arc::clone(&inputs));
-        let election = threads.event_loop.block_on(open).map_err(ServerError::Election)?;
+        let election_config = ElectionPortConfig { quorum_tls: quorum_tls.clone(), ..ensemble.election.clone() };
         let config = QuorumPortConfig { tree: data.files.config.tree, quorum_tls, ..ensemble.quorum.clone() };
         let quorum = QuorumPort::new(
             config,
-            addresses,
+            Arc::clone(&addresses),
             Arc::clone(&data.files.database),
-            inputs,
+            Arc::clone(&inputs),
             Arc::clone(&data.snapshots.metrics),
             threads.event_loop.clone(),
         );
+        let link_tests = Arc::new(LinkTests::new(
+            election_config.clone(),
+            Arc::clone(&addresses),
+            quorum.listeners(),
+            Arc::clone(&inputs),
+        ));
+        let open = ElectionPort::open(election_config, addresses, inputs, Arc::clone(&link_tests));
+        let election = threads.event_loop.block_on(open).map_err(ServerError::Election)?;
+        threads.event_loop.spawn(link_tests.run());
         Ok(Some(Self { election, quorum, me: ensemble.me }))
     }
 

@@ -12,6 +12,7 @@ mod digest_doubt;
 mod invariants;
 mod observers;
 mod serving;
+mod silence;
 mod synchronisation;
 
 use std::collections::VecDeque;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 use self::dialling::Dialling;
 pub(super) use self::observers::Observers;
 use self::serving::{ReceivedPackets, Serving};
+use self::silence::Doubt;
 use self::synchronisation::Synchronisation;
 pub(super) use self::synchronisation::Truncation;
 use super::Output;
@@ -66,6 +68,8 @@ pub(super) struct Learner {
     heard_at: Instant,
     /// Until when the leader's silence is no sign of failure. See [`PeerState::excused_until`].
     excused_until: Option<Instant>,
+    /// Present while this server serves, and finds the leader silent.
+    doubt: Option<Doubt>,
     /// What the leader can do, as its notification and its LEADERINFO have shown.
     features: PeerFeatures,
     /// When the heartbeats before UPTODATE are sent; `None` until the leader is reached.
@@ -188,6 +192,7 @@ impl Learner {
             dialling,
             heard_at: now.instant,
             excused_until: None,
+            doubt: None,
             inbox: VecDeque::new(),
             early_bytes: 0,
             asked: None,
@@ -369,12 +374,10 @@ impl Learner {
         if link != self.link {
             return Ok(());
         }
-        if self.serving().is_some() {
-            self.excused_until = self.excused_until.max(Some(peer.excused_until(self.heard_at, now)));
-        } else {
+        if self.serving().is_none() {
             self.early_bytes += messages.iter().map(txn_bytes).sum::<usize>();
         }
-        self.heard_at = now.instant;
+        self.note_heard(peer, now);
         self.inbox.extend(messages);
         self.handle_inbox(peer, now)
     }
@@ -652,16 +655,7 @@ impl Learner {
             // The heartbeat is a PING without sessions.
             peer.outbox.report_sessions(Zxid::ZERO, Vec::new());
         }
-        if self.silence_until(peer).is_none_or(|until| now.instant < until) {
-            return Ok(());
-        }
-        let reason = format!("the leader has sent nothing for {} ms", now.since(self.heard_at));
-        if self.serving().is_some() {
-            peer.detector.timed_out(now, self.leader);
-            return Err(Leave::without(self.dialling.target(), reason));
-        }
-        peer.detector.failed_joins.fail(now.instant);
-        Err(Leave::avoiding(self.dialling.target(), peer.avoid_time(), &reason))
+        self.check_silence(peer, now)
     }
 
     /// When this server next tells the leader that it is still synchronising.
@@ -675,38 +669,6 @@ impl Learner {
         if goes_on && self.features.is_zkd_leader() { Some(heartbeats.next_at) } else { None }
     }
 
-    /// Until when the leader may be silent. While this server connects, [`Dialling`] has a limit of its own.
-    fn silence_until(&self, peer: &PeerState) -> Option<Instant> {
-        let limit = match &self.phase {
-            LearnerPhase::Connecting => return None,
-            LearnerPhase::Synchronising(synchronisation) if synchronisation.has_joined() => peer.sync_limit(),
-            LearnerPhase::Serving(_) => peer.sync_limit(),
-            _ => peer.init_limit(),
-        };
-        let limit_ends_at = self.heard_at + limit;
-        let Some(timeout) = self.heartbeat_timeout(peer) else { return Some(limit_ends_at) };
-        // Silence means nothing while this server itself has not been listening.
-        let silent_since = self.heard_at.max(peer.pauses.listening_since());
-        let timed_out_at = silent_since + timeout;
-        let failed_at = self.excused_until.map_or(timed_out_at, |excused| excused.max(timed_out_at));
-        Some(limit_ends_at.min(failed_at))
-    }
-
-    /// The shorter timeout for a leader that sends heartbeats in this phase; `None` if only `initLimit` or `syncLimit` applies.
-    fn heartbeat_timeout(&self, peer: &PeerState) -> Option<Millis> {
-        match &self.phase {
-            LearnerPhase::Serving(_) if self.features.has_leases() => Some(peer.silence_max()),
-            LearnerPhase::Serving(_) => None,
-            // A long transfer that every hiccup restarts would never end.
-            LearnerPhase::Synchronising(synchronisation) if synchronisation.is_by_snapshot => None,
-            _ if self.features.is_zkd_leader() => Some(peer.join_timeout(peer.silence_max())),
-            LearnerPhase::AwaitingEpoch if self.is_successor && self.dialling.target() == self.leader => {
-                Some(peer.join_timeout(peer.silence_max()))
-            }
-            _ => None,
-        }
-    }
-
     /// When [`Learner::tick`] is due.
     pub(super) fn next_deadline(&self, peer: &PeerState) -> Option<Instant> {
         let phase_due = match &self.phase {
@@ -714,7 +676,7 @@ impl Learner {
             LearnerPhase::Serving(serving) => serving.next_deadline(peer),
             _ => self.next_heartbeat(),
         };
-        [self.silence_until(peer), phase_due].into_iter().flatten().min()
+        [self.silence_deadline(peer), phase_due].into_iter().flatten().min()
     }
 }
 

@@ -122,6 +122,13 @@ impl Observers {
         }
     }
 
+    /// Lets the observers find another master.
+    pub(super) fn close_all(&mut self, peer: &mut PeerState, reason: &str) {
+        for link in self.learners.keys().copied().collect::<Vec<_>>() {
+            self.close(peer, link, reason);
+        }
+    }
+
     fn reject(&mut self, peer: &mut PeerState, rejected: impl IntoIterator<Item = Rejected>) {
         for Rejected { link, reason } in rejected {
             self.close(peer, link, reason);

@@ -11,7 +11,7 @@ use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage};
 use crate::replication::peer::learner_sync::sample_syncs;
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::state::PeerState;
-use crate::replication::peer::succession::designated_leader;
+use crate::replication::peer::succession::{ack_delay_max, designated_leader};
 use crate::replication::peer::write_coordinator::WriteCoordinator;
 use crate::replication::zab::Packet;
 use crate::time::{Instant, Now, earliest};
@@ -121,7 +121,7 @@ impl Leader {
 
     fn proposal_acknowledged(&mut self, peer: &PeerState, now: Now, link: LinkId, zxid: Zxid) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
-        learner.acked = learner.acked.max(zxid);
+        learner.note_ack(now.instant, zxid, peer.log.last, ack_delay_max(peer));
         if let Some(sid) = learner.sid {
             peer.observe_ack(now, sid, zxid);
         }

@@ -10,7 +10,9 @@ use super::{Leader, LeaderPhase};
 use crate::events::Event;
 use crate::replication::peer::leave::Outcome;
 use crate::replication::peer::state::PeerState;
-use crate::replication::peer::succession::{Succession, Successor, keeps_up, pause_max, recent_attempts};
+use crate::replication::peer::succession::{
+    Succession, Successor, WAIT_FACTOR_MAX, keeps_up, pause_max, recent_attempts,
+};
 use crate::replication::zab::{MoveMessage, MoveRequest, Packet};
 use crate::time::{Instant, Now};
 use crate::wire::ids::{LinkId, Sid};
@@ -124,6 +126,28 @@ impl Leader {
             self.begin_pause(peer, now, successor, Some(asker), "an operator has asked for it");
         }
         asker.send_verdict(peer, successor);
+    }
+
+    /// H1: a follower whose last ACK was late stays behind until it has shown otherwise. Without writes it could not, so the leader
+    /// proposes a txn that changes nothing: at once, and then ever less often.
+    pub(super) fn retest_slow_followers(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
+        if self.why_busy(peer).is_some() || !peer.log.in_flight.is_empty() {
+            return Ok(());
+        }
+        let mut is_due = false;
+        for learner in self.learners.values_mut() {
+            let is_idle = learner.features.is_zkd() && learner.acked >= peer.log.last;
+            let Some(late) = &mut learner.late_ack else { continue };
+            let wait = late.retests.grow(peer.peer_timeout(), WAIT_FACTOR_MAX * peer.sync_limit());
+            if is_idle && late.retests.last_failure().is_none_or(|at| at + wait <= now.instant) {
+                late.retests.fail(now.instant);
+                is_due = true;
+            }
+        }
+        match self.coordinator_mut() {
+            Some(coordinator) if is_due => coordinator.propose_nothing(peer, now),
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Begins to hand over if another server is preferred. It is called with every heartbeat.

@@ -28,9 +28,9 @@ impl Leader {
         peer.membership().quorums(Oracle::Absent).is_quorum(|sid| counted.contains(&sid))
     }
 
-    /// Ends the role if a quorum is connected and none is heard. If this leader can still send, its followers would keep it, and
-    /// could commit nothing. Apache servers may collect garbage for seconds: they have `syncLimit`. If the oracle allows it, the
-    /// leader goes on without the silent follower instead.
+    /// Ends the role if no quorum is heard, and the followers could elect another leader. If this one can still send, they would keep
+    /// it, and could commit nothing. Apache servers may collect garbage for seconds: they have `syncLimit`. If the oracle allows it,
+    /// the leader goes on without the silent follower instead.
     pub(super) fn check_silence(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
         let LeaderPhase::Broadcast(broadcast) = &self.phase else { return Ok(()) };
         let timeout = peer.silence_max();
@@ -44,6 +44,7 @@ impl Leader {
         let seems_alive =
             |learner: &LearnerHandler| learner.is_synced() && (is_heard(learner) || !learner.features.is_zkd());
         if self.has_quorum_of(peer, OwnVote::Included, seems_alive) {
+            peer.end_cut_off();
             return Ok(());
         }
         // A quorum that is not even connected is left to `check_quorum`.
@@ -54,6 +55,12 @@ impl Leader {
             && let Some(follower) = self.other_voter(peer)
         {
             self.close(peer, follower, "it is silent, and the oracle allows this leader to serve alone");
+            peer.end_cut_off();
+            return Ok(());
+        }
+        // Every other leader would need this server's vote, and so the links that have failed.
+        if peer.oracle() == Oracle::Absent && !self.has_quorum_of(peer, OwnVote::Excluded, LearnerHandler::is_synced) {
+            peer.note_cut_off(now);
             return Ok(());
         }
         peer.detector.timed_out(now, peer.me());

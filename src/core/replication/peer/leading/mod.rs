@@ -588,6 +588,7 @@ impl Leader {
         self.check_digests(peer, now)?;
         self.check_silence(peer, now)?;
         peer.abort_if_lease_ends(now);
+        self.retest_slow_followers(peer, now)?;
         self.consider_moving(peer, now);
         Ok(())
     }

@@ -155,7 +155,9 @@ impl PeerState {
         if record.is_outdated(self.epochs.current) {
             let with_txns =
                 record.epochs.starts().iter().map(|start| start.epoch).find(|epoch| *epoch == self.log.last.epoch());
-            record.epochs.truncate(with_txns.unwrap_or_else(|| known_committed.epoch()));
+            let established = with_txns.unwrap_or_else(|| known_committed.epoch());
+            // No election has begun the epoch of a restore, so it was certainly established.
+            record.epochs.truncate(record.epochs.restore_before(self.log.last).unwrap_or_default().max(established));
             record.dropped_epoch = None;
             *unleased = None;
         }
@@ -223,7 +225,7 @@ impl PeerState {
 
     /// Whether a committed txn, or a restore, comes after `upto`.
     pub(crate) fn has_committed_after(&self, upto: Zxid) -> bool {
-        let undoes_restore = self.unused_restore().is_some_and(|restore| upto.epoch() < restore);
+        let undoes_restore = self.last_restore().is_some_and(|restore| upto.epoch() < restore);
         self.has_history() && (upto < self.provenance.known_committed || undoes_restore)
     }
 
@@ -365,9 +367,23 @@ impl PeerState {
         (is_unused && self.has_history()).then_some(last.epoch())
     }
 
+    /// The epoch of the restore from which this server's database comes, until it knows of a later txn that is committed. A crash
+    /// during the first synchronisation leaves later txns without that knowledge.
+    fn last_restore(&self) -> Option<Epoch> {
+        let Some(restore) = self.provenance.record.epochs.restore_before(self.log.last) else {
+            return self.unused_restore();
+        };
+        let is_newest_fact = self.has_history() && self.provenance.known_committed.epoch() < restore;
+        self.unused_restore().or(is_newest_fact.then_some(restore))
+    }
+
     /// D5: whether a leader with these epochs was neither restored to this server's point, nor later.
     fn lacks_restore(&self, leader: &EpochHistory) -> bool {
-        let Some(restore) = self.unused_restore() else { return false };
+        let Some(restore) = self.last_restore() else { return false };
+        // The leader's list may begin after a restore that has been in use, as when Apache has run on its data.
+        if self.unused_restore().is_none() && !leader.went_on_without(Zxid::new(restore, 0)) {
+            return false;
+        }
         let own = self.provenance.record.epochs.starts().iter().find(|start| start.epoch == restore);
         // Members that are restored together get the same epoch, also from a source that is outdated on some hosts.
         let point = own.map(|start| start.after).filter(|after| after.epoch() < restore).unwrap_or_default();
@@ -376,7 +392,7 @@ impl PeerState {
     }
 
     fn how_to_keep_own_history(&self) -> &'static str {
-        if self.unused_restore().is_some() {
+        if self.last_restore().is_some() {
             "This server was restored. To complete the restore, stop all members, restore each of them to the same point, and only then start them"
         } else if self.provenance.remains.is_some() {
             "Its own files are damaged or incomplete, so to keep those transactions, bring back a member that has them, or restore a \

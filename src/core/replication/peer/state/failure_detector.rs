@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use tracing::info;
+
 use super::PeerState;
 use super::pauses::Pauses;
 use crate::backoff::Backoff;
+use crate::replication::peer::LinkTest;
 use crate::time::{Instant, Millis, Now, SessionTimeout};
 use crate::wire::ids::{SessionId, Sid, Zxid};
 
@@ -53,6 +56,10 @@ struct PendingFlush {
 pub(crate) struct FailureDetector {
     /// The leader that has timed out last, until this server serves again.
     suspect: Option<Suspect>,
+    /// Since when this server has kept its role although its leader, or its quorum, is silent.
+    pub(crate) cut_off_since: Option<Instant>,
+    /// What this server's tests of the other voters' ports have shown.
+    pub(crate) link_tests: BTreeMap<Sid, LinkTest>,
     /// How many timeouts have led to no quick replacement of the leader.
     needless_timeouts: Backoff,
     /// How many attempts to join a leader have timed out since this server last served.
@@ -103,6 +110,10 @@ impl FailureDetector {
         self.round_trips.shorter()
     }
 
+    pub(crate) fn flush_time(&self) -> Millis {
+        self.flushes.shorter()
+    }
+
     /// For how long the log has made no progress.
     pub(crate) fn log_stalled_for(&self, now: Now) -> Millis {
         self.flush.map_or(Millis::ZERO, |flush| now.since(flush.since))
@@ -136,6 +147,25 @@ impl PeerState {
     pub(crate) fn excused_until(&self, heard_at: Instant, now: Now) -> Instant {
         let gap = now.since(heard_at.max(self.pauses.listening_since()));
         now.instant + (EXCUSE_PER_GAP * gap).min(self.sync_limit())
+    }
+
+    /// This server serves, and has heard nothing from its leader, or from its quorum, for [`Self::silence_max`]. Call it with every
+    /// heartbeat while that lasts.
+    pub(crate) fn note_cut_off(&mut self, now: Now) {
+        if self.detector.cut_off_since.is_none() {
+            info!("this server hears nothing from its quorum; it keeps its role for now, and accepts no new clients");
+            self.detector.cut_off_since = Some(now.instant);
+            self.report_status(self.role_status.clone());
+        }
+        self.abort_cut_off_clients(now);
+    }
+
+    /// The leader, or the quorum, is heard.
+    pub(crate) fn end_cut_off(&mut self) {
+        if self.detector.cut_off_since.take().is_some() {
+            info!("this server hears its quorum again");
+            self.report_status(self.role_status.clone());
+        }
     }
 
     /// The time for a step of joining a leader, if `usual` is enough on a fast network.

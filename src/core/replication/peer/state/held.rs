@@ -119,7 +119,7 @@ impl PeerState {
         // Without a lease, only the last contact with the leader shows for how long a session is safe.
         let from = match upstream {
             Upstream::WithoutLeases { reached_at } => reached_at,
-            Upstream::Leader | Upstream::ObserverMaster => now.instant,
+            Upstream::Leader | Upstream::ObserverMaster => self.detector.cut_off_since.unwrap_or(now.instant),
         };
         let mut closing = Vec::new();
         for connection in self.clients.connections.iter() {
@@ -143,6 +143,19 @@ impl PeerState {
         // These still send their last responses.
         for connection in closing {
             self.clients.connections.remove(connection);
+        }
+    }
+
+    /// A server that is cut off keeps a connection no longer than it would hold it, so that the client has time to move.
+    pub(super) fn abort_cut_off_clients(&mut self, now: Now) {
+        let Some(since) = self.detector.cut_off_since else { return };
+        let is_overdue = |connection: &ClientConnection| {
+            let state = connection.lock();
+            !state.is_held() && since + state.timeout().duration() / TIMEOUT_DIVISOR <= now.instant
+        };
+        let overdue: Vec<_> = self.clients.connections.iter().filter(|one| is_overdue(one)).map(|one| one.id).collect();
+        for connection in overdue {
+            self.abort_connection(connection);
         }
     }
 

@@ -253,6 +253,8 @@ impl PeerState {
             membership: self.members.membership.clone(),
             ensemble_id: self.provenance.record.epochs.ensemble_id(),
             cards: self.cards.clone(),
+            is_cut_off: self.detector.cut_off_since.is_some(),
+            link_tests: self.detector.link_tests.clone(),
             ended_roles: self.ended_roles,
             move_verdict: self.move_verdict.clone(),
             ..role_status

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ElectionConfig;
+use super::pre_vote::PreVotes;
 use crate::replication::zab::{Notification, PeerState, Vote};
 use crate::time::{Instant, Now};
 use crate::wire::ids::Sid;
@@ -33,6 +34,7 @@ pub(super) struct Decision {
     is_handed_over: bool,
     /// A voter that has said that it leads, with a later epoch than this leader's.
     pub(super) later_leader: Option<Sid>,
+    pub(super) pre_votes: PreVotes,
     /// The last vote of each server that was answered, and when.
     answered: BTreeMap<Sid, (Vote, Instant)>,
 }
@@ -46,6 +48,7 @@ impl Decision {
             disconnected: BTreeSet::new(),
             is_handed_over: false,
             later_leader: None,
+            pre_votes: PreVotes::default(),
             answered: BTreeMap::new(),
         }
     }
@@ -99,8 +102,11 @@ impl Decision {
         }
     }
 
-    /// Whether a notification asks who leads.
+    /// Whether a notification asks who leads, or waits for a leader that this server has left behind.
     pub(super) fn must_answer(&mut self, now: Now, from: Sid, heard: &Notification, config: ElectionConfig) -> bool {
+        if heard.doubts_leader {
+            return heard.vote.leader != self.vote.leader || heard.vote.epoch < self.vote.epoch;
+        }
         if heard.state != PeerState::Looking {
             return false;
         }

@@ -7,6 +7,7 @@
 mod decision;
 mod heartbeats;
 mod link;
+mod pre_vote;
 mod search;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,6 +17,7 @@ use tracing::warn;
 use self::decision::Decision;
 pub use self::decision::Support;
 pub use self::link::{CallRefusal, ElectionLink, Fit, LinkStep};
+pub use self::pre_vote::LeaderLoss;
 use self::search::{LeaderSearch, QUICK_ATTEMPTS};
 use super::notification::{NOTIFICATION_VERSION, Notification, PeerState, Vote};
 use super::{Ensemble, Membership, OwnHistory, PeerFeatures, Quorums, StateSummary};
@@ -215,6 +217,7 @@ impl Election {
             Phase::Decided(decision) => {
                 if membership.is_voter(from) {
                     decision.note_later_leader(from, heard);
+                    decision.pre_votes.note(now.instant, from, heard, decision.vote);
                 }
                 if decision.receive(now, from, heard, self.context.config) {
                     self.context.send([from], decision.state, decision.vote, membership);
@@ -296,6 +299,34 @@ impl Election {
         }
     }
 
+    /// F1: tells the voters that this server finds its leader silent. An observer has no say, and asks them who leads.
+    pub fn doubt_leader(&mut self, membership: &Membership) {
+        let Phase::Decided(decision) = &self.phase else { return };
+        let context = &mut self.context;
+        let voters = membership.addressed_voters();
+        if decision.state == PeerState::Observing {
+            return context.send(voters, PeerState::Looking, Vote::of_observer(context.round), membership);
+        }
+        let doubt = Notification { doubts_leader: true, ..notification(decision.state, decision.vote, membership) };
+        // An Apache server has no use for it, and repeats its own vote only while it receives nothing.
+        let is_apache = |sid: &Sid| context.features.get(sid).is_some_and(|features| !features.is_zkd());
+        let told = voters.into_iter().filter(|sid| *sid != context.me && !is_apache(sid));
+        context.outbox.extend(told.map(|sid| (sid, doubt.clone())));
+    }
+
+    /// F1: why it is no use to wait for `leader`, by what the voters have said since its last packet at `heard_at`.
+    #[must_use]
+    pub fn leader_loss(&self, leader: Sid, heard_at: Instant, quorums: Quorums<'_>) -> Option<LeaderLoss> {
+        let Phase::Decided(decision) = &self.phase else { return None };
+        decision.pre_votes.loss(self.context.me, leader, heard_at, quorums)
+    }
+
+    /// Whether a voter other than `except` has sent a notification at `since` or later.
+    #[must_use]
+    pub fn has_heard_voter(&self, except: Sid, since: Instant) -> bool {
+        matches!(&self.phase, Phase::Decided(decision) if decision.pre_votes.has_word(except, since))
+    }
+
     /// Whether a server's election port can be reached, as far as this server knows.
     #[must_use]
     pub fn is_reachable(&self, sid: Sid) -> bool {
@@ -343,26 +374,29 @@ impl Context {
         }
     }
 
-    /// Sends a vote with the active configuration, and a second one if the receiver may need it to find the candidate.
     fn send(&mut self, to: impl IntoIterator<Item = Sid>, state: PeerState, vote: Vote, membership: &Membership) {
         let mut to = to.into_iter().filter(|sid| *sid != self.me).peekable();
         if to.peek().is_none() {
             return;
         }
-        let text = |ensemble: &Ensemble| ensemble.text().into();
-        let reported = reported_candidate(vote, membership);
-        let config = Some(text(membership.committed()));
-        let second_config = membership.proposed().or(reported.as_ref()).map(text);
-        let message = Notification {
-            state,
-            vote,
-            version: NOTIFICATION_VERSION,
-            config,
-            second_config,
-            features: PeerFeatures::Current,
-            committed: None,
-        };
+        let message = notification(state, vote, membership);
         self.outbox.extend(to.map(|sid| (sid, message.clone())));
+    }
+}
+
+/// A vote with the active configuration, and a second one if the receiver may need it to find the candidate.
+fn notification(state: PeerState, vote: Vote, membership: &Membership) -> Notification {
+    let text = |ensemble: &Ensemble| ensemble.text().into();
+    let reported = reported_candidate(vote, membership);
+    Notification {
+        state,
+        vote,
+        version: NOTIFICATION_VERSION,
+        config: Some(text(membership.committed())),
+        second_config: membership.proposed().or(reported.as_ref()).map(text),
+        features: PeerFeatures::Current,
+        doubts_leader: false,
+        committed: None,
     }
 }
 

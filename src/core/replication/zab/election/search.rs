@@ -135,6 +135,10 @@ impl LeaderSearch {
 
     pub(super) fn receive(&mut self, now: Now, from: Sid, heard: &Notification, config: ElectionConfig) {
         let Notification { state, vote, .. } = *heard;
+        if heard.doubts_leader {
+            // It waits to hear that others have left its leader.
+            self.uninformed.insert(from);
+        }
         let members = if state == PeerState::Leading { heard.members() } else { None };
         let before = self.heard.insert(from, Heard { state, vote, members }).map(|old| (old.state, old.vote));
         if before == Some((state, vote)) {

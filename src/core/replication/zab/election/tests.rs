@@ -41,6 +41,7 @@ fn message(state: PeerState, leader: i64, history: OwnHistory, round: i64) -> No
         config: None,
         second_config: None,
         features: PeerFeatures::Apache,
+        doubts_leader: false,
         committed: None,
     }
 }

@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 
 use super::heartbeats::{Beat, Heartbeats};
+use crate::backoff::Backoff;
 use crate::replication::zab::notification::{ELECTION_HEARTBEAT, Notification};
 use crate::time::{Instant, Millis};
 use crate::wire::ids::Sid;
@@ -18,6 +19,9 @@ use crate::wire::jute::JuteWrite;
 
 /// A call back takes at most twice as long as the request for it, if both hosts are equally fast. This leaves a margin.
 const CALL_BACK_PER_DIAL: u64 = 3;
+/// A connection that has lasted for this many intervals was not ended by a request that had been under way at its beginning. It is
+/// also the longest that the wait for a call back grows to.
+const LASTING_INTERVALS: u64 = 16;
 /// A connection is alive if it has had a message within this many intervals.
 const ALIVE_INTERVALS: u64 = 2;
 /// For this many intervals, a second connection may be the same server's own attempt from behind NAT.
@@ -85,6 +89,8 @@ pub struct ElectionLink {
     dialling_since: Option<Instant>,
     /// Until when the call back that this server has asked for may be under way.
     call_back_by: Instant,
+    /// How many connections in a row have not lasted.
+    short_connections: Backoff,
     heartbeats: Heartbeats,
     steps: VecDeque<LinkStep>,
 }
@@ -107,6 +113,7 @@ impl ElectionLink {
             connection: None,
             dialling_since: None,
             call_back_by: Instant::ORIGIN,
+            short_connections: Backoff::NONE,
             heartbeats: Heartbeats::default(),
             steps: VecDeque::new(),
         }
@@ -160,8 +167,10 @@ impl ElectionLink {
         if self.own_id == Ordering::Greater {
             self.keep(now);
         } else {
-            // A local proxy accepts a connection at once, and so hides the distance. The interval covers that.
-            self.call_back_by = now + CALL_BACK_PER_DIAL * dial_time + self.interval;
+            // A local proxy accepts a connection at once, and so hides the distance. Then each call back is ended by the next
+            // request, until the wait has grown enough.
+            let hidden_time = self.short_connections.grow(self.interval, LASTING_INTERVALS * self.interval);
+            self.call_back_by = now + CALL_BACK_PER_DIAL * dial_time + hidden_time;
         }
     }
 
@@ -210,13 +219,24 @@ impl ElectionLink {
     }
 
     fn keep(&mut self, now: Instant) {
-        self.disconnect();
+        self.end_connection(now);
         self.connection = Some(Connection { since: now, heard_at: None, has_warned: false });
         // It may be a vote of an earlier election. The election sends its current vote when it gets the report.
         self.message = None;
         self.heartbeats.connected();
         self.steps.push_back(LinkStep::Report { is_reachable: true });
         self.steps.push_back(LinkStep::Keep);
+    }
+
+    fn end_connection(&mut self, now: Instant) {
+        match &self.connection {
+            Some(ended) if now.since(ended.since) < LASTING_INTERVALS * self.interval => {
+                self.short_connections.fail(now)
+            }
+            Some(_) => self.short_connections = Backoff::NONE,
+            None => {}
+        }
+        self.disconnect();
     }
 
     /// Closes the present connection on purpose.
@@ -228,7 +248,7 @@ impl ElectionLink {
 
     /// The present connection has ended. After a network failure the last vote may be lost.
     pub fn lost(&mut self, now: Instant, is_network_failure: bool) {
-        self.disconnect();
+        self.end_connection(now);
         self.steps.push_back(LinkStep::Report { is_reachable: false });
         if is_network_failure || self.message.is_some() {
             self.dial(now);

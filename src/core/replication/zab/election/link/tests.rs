@@ -70,3 +70,36 @@ fn a_clone_replaces_only_a_silent_connection_and_is_reported_once() {
     }
     assert_eq!(link.called(at(5000), ELSEWHERE, Some(AT_HOME)), Ok(()));
 }
+
+/// How long the link waits for the call back, if it asks at `from` through a proxy that accepts at once.
+fn wait_behind_proxy(link: &mut ElectionLink, from: u64) -> u64 {
+    link.require(at(from));
+    link.dial_succeeded(at(from));
+    steps(link);
+    let asks_again = |link: &mut ElectionLink, wait: u64| {
+        link.require(at(from + wait));
+        !steps(link).is_empty()
+    };
+    let wait = (0..).step_by(100).find(|wait| asks_again(link, *wait)).expect("a wait that ends");
+    link.dial_failed();
+    wait
+}
+
+#[test]
+fn the_wait_for_a_call_back_doubles_until_a_connection_has_lasted() {
+    let mut link = ElectionLink::new(Sid(1), Sid(2), INTERVAL);
+    let mut waits = Vec::new();
+    for (attempt, lasts) in (0..).zip([100, 100, 100, 100, 100, 9000, 0]) {
+        let from = attempt * 100_000;
+        waits.push(wait_behind_proxy(&mut link, from));
+        assert_eq!(link.called(at(from + 20_000), AT_HOME, None), Ok(()));
+        link.lost(at(from + 20_000 + lasts), false);
+    }
+    assert_eq!(waits, [500, 1000, 2000, 4000, 8000, 8000, 500]);
+}
+
+#[test]
+fn requests_to_a_server_that_is_down_do_not_lengthen_the_wait() {
+    let mut link = ElectionLink::new(Sid(1), Sid(2), INTERVAL);
+    assert_eq!([0, 10_000, 20_000].map(|from| wait_behind_proxy(&mut link, from)), [500; 3]);
+}
