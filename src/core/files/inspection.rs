@@ -94,6 +94,9 @@ impl<'a, D: ServerDisk> Inspector<'a, D> {
                 return self.load(loader);
             }
         }
+        let lacks_end = |note: &RecoveryNote| matches!(note, RecoveryNote::EndMissing(_));
+        // Whoever starts a copy of a running server's directory has given up what came after the copy, which may be a lock.
+        self.has_accepted_loss |= outcome.as_ref().is_ok_and(|found| found.recovered.notes.iter().any(lacks_end));
         outcome
     }
 

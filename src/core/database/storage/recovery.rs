@@ -191,7 +191,8 @@ impl fmt::Display for RecoveryNote {
             RecoveryNote::TxnsMissing(missing) => write!(f, "{missing}: not voting until a leader has sent the database"),
             RecoveryNote::EndMissing(missing) => write!(
                 f,
-                "{missing}: continuing without the missing transactions, because this is a copy of a running server's directory"
+                "{missing}: continuing without the missing transactions, and ending all sessions, because this is a copy of a running \
+                 server's directory"
             ),
             RecoveryNote::LastLoggedDamaged => write!(
                 f,

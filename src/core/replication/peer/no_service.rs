@@ -205,7 +205,7 @@ fn why_this_server_waits(peer: &PeerState, election: &Election) -> Option<String
         }
         HistoryState::Lost if peer.log.last == Zxid(-1) => {
             "logged transactions are missing here, so this server does not vote until a leader has sent it the database; \
-             start the other members, or put the missing files back"
+             start the other members, or put the missing files back, which may be in a directory version-2.before-*"
         }
         HistoryState::Lost if let Some(reason) = peer.members.mismatch => reason,
         HistoryState::Lost => {

@@ -82,6 +82,8 @@ pub(crate) struct Judge {
     pub(crate) damaged: BTreeSet<Node>,
     /// The servers that the oracle has allowed to serve alone.
     pub(crate) alone: BTreeSet<Node>,
+    /// The logs of the servers that have started without loading their files.
+    unloaded: BTreeMap<Node, End>,
     /// The losses that steps have announced, and that have not happened yet.
     pub(crate) expected_losses: Vec<String>,
 }
@@ -99,6 +101,7 @@ impl Default for Judge {
             transfers: BTreeMap::new(),
             damaged: BTreeSet::new(),
             alone: BTreeSet::new(),
+            unloaded: BTreeMap::new(),
             expected_losses: Vec::new(),
         }
     }
@@ -127,6 +130,11 @@ impl Judge {
         let durable = self.durability.flushed_on(index(node));
         // A leader's snapshot may have replaced the history in memory, but not yet on disk.
         let on_disk = if self.txns.holds(logged, durable) { logged } else { durable };
+        // Files that an earlier start has not loaded are still there, unless a leader has replaced them.
+        let on_disk = self.unloaded.remove(&node).filter(|_| on_disk == End::default()).unwrap_or(on_disk);
+        if zxid < Zxid::ZERO {
+            self.unloaded.insert(node, on_disk);
+        }
         if self.damaged.remove(&node) {
             self.durability.lose(index(node));
         }

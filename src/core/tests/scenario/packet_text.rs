@@ -27,7 +27,7 @@ pub(crate) fn packet(packet: &Packet) -> String {
         Packet::Trunc(zxid) => format!("TRUNC {zxid}"),
         Packet::Snap(zxid) => format!("SNAP {zxid}"),
         Packet::LeaderInfo { zxid, .. } => format!("LEADERINFO {zxid}"),
-        Packet::AckEpoch { zxid, epoch } => format!("ACKEPOCH {zxid} epoch={epoch}"),
+        Packet::AckEpoch { zxid, epoch, .. } => format!("ACKEPOCH {zxid} epoch={epoch}"),
         Packet::LearnerInfo(LearnerInfo { observer, epoch, .. }) => {
             format!("{} accepted={epoch}", if *observer { "OBSERVERINFO" } else { "FOLLOWERINFO" })
         }
@@ -116,7 +116,7 @@ pub(crate) fn packet_bytes(from: Node, words: &[&str], requested: Option<Session
             features: if words.contains(&"0.3.0") { PeerFeatures::ObserverMaster } else { PeerFeatures::Apache },
             configurations: Vec::new(),
         },
-        "ACKEPOCH" => Packet::AckEpoch { zxid: place()?, epoch: number(words, "epoch", -1)? },
+        "ACKEPOCH" => Packet::AckEpoch { zxid: place()?, epoch: number(words, "epoch", -1)?, has_accepted_loss: false },
         "DIFF" => Packet::Diff(place()?),
         "TRUNC" => Packet::Trunc(place()?),
         "SNAP" if words.contains(&"unfinished") => Packet::Snap(place()?),

@@ -52,6 +52,11 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
             advisor.data.display(),
             advisor.logs.display()
         ),
+        RecoveryError::LogWithoutSnapshot { log } if log == FIRST_LOG && !is_member => {
+            "restore the snapshots from a backup. Or start once with snapshot.trust.empty=true, which loses nothing if the database \
+             began empty, as it does unless it was restored. Accepting the loss begins with an empty database"
+                .to_owned()
+        }
         RecoveryError::LogWithoutSnapshot { .. } => format!(
             "if you have just upgraded from ZooKeeper 3.4, start once with zookeeper.snapshot.trust.empty=true; otherwise {}",
             if is_member { advisor.copy_from_leader() } else { "restore the snapshots from a backup".to_owned() }
@@ -65,6 +70,9 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
         }
     }
 }
+
+/// The log that begins with the first txn of a standalone server.
+const FIRST_LOG: &str = "log.1";
 
 /// What the advice depends on.
 struct Advisor {

@@ -567,7 +567,8 @@ impl Learner {
             Promise::New => Epoch::try_from(history.epoch).unwrap_or(-1),
             Promise::Repeated => -1,
         };
-        peer.outbox.send_to_leader(&Packet::AckEpoch { zxid: history.zxid, epoch: joined });
+        let has_accepted_loss = peer.losses.ends_sessions;
+        peer.outbox.send_to_leader(&Packet::AckEpoch { zxid: history.zxid, epoch: joined, has_accepted_loss });
         self.phase = LearnerPhase::AwaitingSync(epoch);
     }
 

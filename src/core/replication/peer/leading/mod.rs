@@ -347,7 +347,10 @@ impl Leader {
             learner.note_packet(&packet);
             match (learner.stage, packet) {
                 (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(peer, now, link, info)?,
-                (LearnerStage::EpochSent, Packet::AckEpoch { zxid, epoch }) => {
+                (LearnerStage::EpochSent, Packet::AckEpoch { zxid, epoch, has_accepted_loss }) => {
+                    // An established leader has had a quorum without that learner, and so has lost nothing with it.
+                    peer.losses.ends_sessions |=
+                        has_accepted_loss && matches!(self.phase, LeaderPhase::Establishment(_));
                     self.epoch_accepted(peer, now, link, StateSummary::new(epoch, zxid));
                 }
                 (stage, Packet::Refuse(last)) if stage >= LearnerStage::EpochSent => {

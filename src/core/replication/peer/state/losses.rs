@@ -16,7 +16,7 @@ pub(crate) struct Losses {
     consent: Consent,
     /// The loss that this process has accepted. It holds for further attempts to lead, until this server serves.
     accepted: Option<Loss>,
-    /// Whether an accepted loss may have taken locks with it, so that this server ends all sessions if it leads next.
+    /// Whether an accepted loss may have taken locks with it, so that all sessions end if this server helps to begin the next epoch.
     pub(crate) ends_sessions: bool,
     /// What this server would have to give up in order to vote, if its files are damaged or incomplete.
     pub(crate) in_files: Option<Loss>,
@@ -182,7 +182,8 @@ impl PeerState {
             loss: Loss(format!("any writes after {last} that {forgetful} lost and only {absent} may have")),
             explanation: format!(
                 "{forgetful} had data and came back empty or with an older copy, so only {absent} may have the acknowledged writes \
-                 after {last}, and this server does not lead. Start {absent} with intact files, which loses nothing"
+                 after {last}, and this server does not lead. Start {absent} with intact files, which loses nothing; if it runs \
+                 already, its own report says why it does not take part"
             ),
         })
     }

@@ -151,6 +151,8 @@ pub enum Packet {
         zxid: Zxid,
         /// The learner's current epoch. -1: it had accepted the new epoch before, and does not count towards its quorum again.
         epoch: Epoch,
+        /// Whether the learner has given up txns with its operator's consent, and has not served since.
+        has_accepted_loss: bool,
     },
     /// INFORMANDACTIVATE, leader to observer: log and apply this reconfiguration, which is committed.
     InformAndActivate {
@@ -281,6 +283,7 @@ const ZKD_MARK: &[u8; 4] = b"zkd1";
 const CLICKHOUSE_MARK: &[u8; 4] = b"chk1";
 const HEARTBEAT_MARK: &[u8; 4] = b"hbt1";
 const UNLEASED_MARK: &[u8; 4] = b"ulz1";
+const LOSS_MARK: &[u8; 4] = b"los1";
 
 /// Why bytes are no packet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -392,7 +395,10 @@ impl Packet {
                 put(out, LEADER_INFO, *zxid, Some(&data));
             }
             Self::Refuse(zxid) => put(out, REFUSE, *zxid, None),
-            Self::AckEpoch { zxid, epoch } => put(out, ACK_EPOCH, *zxid, Some(&epoch.to_be_bytes())),
+            Self::AckEpoch { zxid, epoch, has_accepted_loss } => {
+                let mark: &[u8] = if *has_accepted_loss { LOSS_MARK } else { &[] };
+                put(out, ACK_EPOCH, *zxid, Some(&[&epoch.to_be_bytes(), mark].concat()));
+            }
             Self::InformAndActivate { zxid, designated, txn } => {
                 let mut data = Vec::with_capacity(8 + txn.len());
                 data.long(*designated);
@@ -572,7 +578,10 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (SNAP, _) => Packet::Snap(zxid),
         (LEADER_INFO, _) => leader_info(zxid, data)?,
         (REFUSE, _) => Packet::Refuse(zxid),
-        (ACK_EPOCH, _) => Packet::AckEpoch { zxid, epoch: int(data)?.1 },
+        (ACK_EPOCH, _) => {
+            let (marks, epoch) = int(data)?;
+            Packet::AckEpoch { zxid, epoch, has_accepted_loss: marks.starts_with(LOSS_MARK) }
+        }
         (INFORM_AND_ACTIVATE, _) => {
             let (txn, designated) = long(data)?;
             Packet::InformAndActivate { zxid, designated, txn: share(txn) }

@@ -136,7 +136,7 @@ impl ApacheLeader {
                 let sid = handler.sid;
                 self.close_if(state, |other, handler| other < link && handler.sid == sid);
             }
-            (HandlerStep::Invited, Packet::AckEpoch { zxid, epoch }) => {
+            (HandlerStep::Invited, Packet::AckEpoch { zxid, epoch, .. }) => {
                 handler.step = HandlerStep::Promised(zxid);
                 if self.step != LeadStep::AckEpochs || epoch == -1 {
                     return;

@@ -185,7 +185,7 @@ impl ApacheLearner {
             AfterDisk::Read => {}
             AfterDisk::AckEpoch(epoch) => {
                 let zxid = if self.must_discard { Zxid::ZERO } else { state.last_zxid() };
-                self.send(state, &Packet::AckEpoch { zxid, epoch });
+                self.send(state, &Packet::AckEpoch { zxid, epoch, has_accepted_loss: false });
             }
             AfterDisk::LogHistory => {
                 if self.must_discard {
