@@ -27,6 +27,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: one more failure would lose the quorum"
+      - alert: ZooKeeperLinkFails
+        # Each member that is down accounts for one failed test, and has its own alert.
+        expr: failed_link_tests > on (job) group_left () (count by (job) (up) - sum by (job) (up))
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot make new connections to another voter, which an election needs"
       - alert: ZooKeeperMemberDown
         expr: up == 0 and on (job) (last_over_time(serving[1d]) or up{job="zookeeper"})
         for: 1m

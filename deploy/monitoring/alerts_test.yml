@@ -79,6 +79,23 @@ tests:
     alert_rule_test:
       - {eval_time: 10m, alertname: ZooKeeperQuorumAtRisk}
 
+  - name: a failed link test is reported unless a member that is down explains it
+    interval: 15s
+    input_series:
+      - {series: 'up{job="firewall",instance="a"}', values: '1x80'}
+      - {series: 'up{job="firewall",instance="b"}', values: '1x80'}
+      - {series: 'failed_link_tests{job="firewall",instance="a"}', values: '1x80'}
+      - {series: 'failed_link_tests{job="firewall",instance="b"}', values: '0x80'}
+      - {series: 'up{job="down",instance="c"}', values: '1x80'}
+      - {series: 'up{job="down",instance="d"}', values: '0x80'}
+      - {series: 'failed_link_tests{job="down",instance="c"}', values: '1x80'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ZooKeeperLinkFails
+        exp_alerts:
+          - exp_labels: {severity: warning, job: firewall, instance: a}
+            exp_annotations: {summary: 'a cannot make new connections to another voter, which an election needs'}
+
   - name: with groups or weights, the leader's own count decides
     interval: 15s
     input_series:

@@ -1,12 +1,15 @@
 //! The progress of a server, which its threads share: probes, heartbeats and background work act on it.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
 use crate::time::{AtomicInstant, Instant, Millis};
+use crate::wire::ids::Zxid;
 
 /// A task or thread is considered stalled after this time without progress. Slow disks can take seconds.
 const HANGS_AFTER: Millis = Millis(30_000);
+/// Writes that wait for this long are stalled. Clients with a common session timeout of 10 s give up soon afterwards.
+const STALLS_AFTER: Millis = Millis(5000);
 
 /// The progress of the event loop, the log thread and the clients. Unlike the metrics, it is never reset.
 #[derive(Debug, Default)]
@@ -18,6 +21,10 @@ pub struct Pulse {
     logged_bytes: AtomicU64,
     /// `logged_bytes` at `log_at`.
     logged_before: AtomicU64,
+    /// When a txn was last committed, or none was waiting for that.
+    commit_at: AtomicInstant,
+    /// The last committed txn at `commit_at`.
+    committed: AtomicI64,
     flushes: AtomicU64,
     requests: AtomicU64,
     /// How many changes of znodes the event loop has applied, or prepared for the end of a session. It moves within one txn, too.
@@ -36,6 +43,20 @@ impl Pulse {
             self.logged_before.store(logged, Relaxed);
             self.log_at.store(now, Relaxed);
         }
+    }
+
+    /// Records the last committed txn. `is_waiting`: a later one is proposed.
+    pub fn note_commits(&self, now: Instant, committed: Zxid, is_waiting: bool) {
+        if !is_waiting || self.committed.load(Relaxed) != committed.0 {
+            self.committed.store(committed.0, Relaxed);
+            self.commit_at.store(now, Relaxed);
+        }
+    }
+
+    /// Whether proposed txns have long been waiting for a quorum of disks.
+    #[must_use]
+    pub fn are_writes_stalled(&self) -> bool {
+        self.now().since(self.commit_at.load(Relaxed)) >= STALLS_AFTER
     }
 
     /// Records that the log has flushed `bytes` more.
@@ -121,6 +142,24 @@ impl Pulse {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn writes_are_stalled_only_while_one_waits_and_none_is_committed() {
+        let pulse = Pulse::default();
+        for (millis, committed, is_waiting, is_stalled) in [
+            (60_000, 1, false, false),
+            (64_000, 1, true, false),
+            (64_900, 2, true, false),
+            (69_800, 2, true, false),
+            (69_900, 2, true, true),
+            (70_000, 3, true, false),
+        ] {
+            let now = Instant::from_millis(millis);
+            pulse.note_commits(now, Zxid(committed), is_waiting);
+            pulse.beat(now, false);
+            assert_eq!(pulse.are_writes_stalled(), is_stalled, "at {millis}");
+        }
+    }
 
     #[test]
     fn a_log_thread_that_hangs_is_noticed_and_a_full_disk_is_none() {

@@ -83,7 +83,7 @@ fn ask_port(kind: Kind, remote: &Remote, route: &Route) -> anyhow::Result<(bool,
         (_, Some(why)) => (false, why),
         (Kind::Live, None) => (true, "ok".to_owned()),
         (Kind::Ready, None) if trouble == Some(Trouble::Draining) => (false, "drained".to_owned()),
-        (Kind::Ready, None) if let Some(trouble @ (Trouble::CutOff | Trouble::Lags)) = trouble => {
+        (Kind::Ready, None) if let Some(trouble @ (Trouble::CutOff | Trouble::Stalls | Trouble::Lags)) = trouble => {
             (false, trouble.to_string())
         }
         (Kind::Ready, None) => (trouble.is_none(), info.role.name().to_owned()),

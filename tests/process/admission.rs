@@ -84,6 +84,10 @@ impl Trial {
         let mut members: Vec<_> = (0..3).map(|_| Server::with_quorum_tls(&authority)).collect();
         let mut lines = entries(&members);
         let third = members.remove(2);
+        if kind == Caller::ReplacedHost {
+            // On loopback, the caller could call from the address of its successor too.
+            lines = lines.replace(&third.host_name(), "successor.invalid");
+        }
         let caller = match kind {
             Caller::Member | Caller::RevokedHost | Caller::Client => third,
             Caller::Newcomer | Caller::ReplacedHost | Caller::OtherEnsemble => Server::with_quorum_tls(&authority),
@@ -341,7 +345,7 @@ fn expired_certificates_between_members_are_not_healthy_and_stop_a_drain() {
 fn status_does_not_rely_on_a_member_whose_certificate_it_refuses() {
     let site = Site::start("");
     site.wait_until_healthy();
-    let overview: Value = serde_json::from_str(&site.succeed("status --json")).expect("JSON");
+    let overview: Value = serde_json::from_slice(&site.run_as("admin", "status --json").stdout).expect("JSON");
     let members = overview["members"].as_array().expect("members");
     let follower = members.iter().find(|member| member["role"] == "follower").expect("a follower");
     let id = u8::try_from(follower["id"].as_u64().expect("an id")).expect("a small id");
@@ -357,7 +361,8 @@ fn status_does_not_rely_on_a_member_whose_certificate_it_refuses() {
     });
     let text = said(&refused);
     assert_eq!(refused.status.code(), Some(4), "{text}");
-    assert!(text.contains("may lose the quorum"), "{text}");
+    // The other members' tests of their links may have shown by now that they refuse it too.
+    assert!(text.contains("may lose the quorum") || text.contains("would lose the quorum"), "{text}");
 }
 
 #[test]

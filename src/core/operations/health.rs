@@ -18,6 +18,8 @@ pub struct MemberState {
     pub hangs: bool,
     /// Whether it keeps its role although its leader, or its quorum, is silent.
     pub is_cut_off: bool,
+    /// Whether the writes that it has logged are not committed, as when the disks of a quorum hang.
+    pub stalls: bool,
     /// Whether it is so far behind its leader that clients may lose their sessions there.
     pub lags: bool,
     /// Whether its log waits for space.
@@ -40,6 +42,8 @@ pub enum Trouble {
     NoLeader,
     #[error("is cut off from its quorum")]
     CutOff,
+    #[error("has writes that are not being committed")]
+    Stalls,
     #[error("has a full disk")]
     DiskFull,
     #[error("is draining")]
@@ -57,6 +61,7 @@ impl MemberState {
             (self.hangs, Trouble::Hangs),
             (!self.mode.has_quorum(), Trouble::NoLeader),
             (self.is_cut_off, Trouble::CutOff),
+            (self.stalls && !self.disk_full, Trouble::Stalls),
             (self.disk_full, Trouble::DiskFull),
             (self.draining, Trouble::Draining),
             (!self.serves, Trouble::RefusesClients),
@@ -230,14 +235,15 @@ mod tests {
 
     fn all_states() -> Vec<MemberState> {
         let with_flags = |mode| {
-            (0..128).map(move |bits| {
-                let [serves, hangs, is_cut_off, lags, disk_full, draining, drain_paused] =
+            (0..256).map(move |bits| {
+                let [serves, hangs, is_cut_off, stalls, lags, disk_full, draining, drain_paused] =
                     std::array::from_fn(|at| bits >> at & 1 == 1);
                 MemberState {
                     mode,
                     serves,
                     hangs,
                     is_cut_off,
+                    stalls,
                     lags,
                     disk_full,
                     draining,
@@ -250,7 +256,11 @@ mod tests {
     }
 
     fn is_sound(state: MemberState) -> bool {
-        matches!(state.mode, Mode::Leader | Mode::Follower) && !state.hangs && !state.is_cut_off && !state.disk_full
+        matches!(state.mode, Mode::Leader | Mode::Follower)
+            && !state.hangs
+            && !state.is_cut_off
+            && !state.stalls
+            && !state.disk_full
     }
 
     #[test]

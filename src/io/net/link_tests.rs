@@ -14,10 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use tracing::warn;
 use zkd_core::replication::peer::{Input, LearnerPort, LinkTest};
 use zkd_core::replication::zab::{Notification, Standing};
 use zkd_core::wire::ids::Sid;
@@ -30,6 +31,8 @@ use crate::sockets::connect::connect;
 
 /// Begins a test at the election port, and its request at both ports. No hello and no packet begins like this.
 pub(super) const TEST_MARK: [u8; 8] = *b"\xffzkdtest";
+/// Follows each request and response. It is larger than a jumbo frame, so that a link which drops large packets fails the test.
+const FILLER: [u8; 10_000] = [0; 10_000];
 /// The time between two tests of one voter.
 const TEST_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a server waits for a voter's first notification. Without one it cannot tell Apache, which logs a test as an error.
@@ -141,6 +144,13 @@ impl LinkTests {
             let Ok(passed) = tokio::spawn(Arc::clone(self).test_twice(target.clone())).await else { return };
             let result = passed.map_or_else(LinkTest::Failed, |()| LinkTest::Passed);
             if result != reported {
+                // Only an earlier success tells a new fault from a member that has not started yet.
+                if let (LinkTest::Passed, LinkTest::Failed(reason)) = (&reported, &result) {
+                    warn!(
+                        server = target.sid.0,
+                        reason, "cannot make new connections to another voter, which an election needs"
+                    );
+                }
                 reported = result.clone();
                 self.inputs.send(Input::LinkTested(target.sid, result));
             }
@@ -193,13 +203,14 @@ impl LinkTests {
             stream.write_all(opening).await?;
             stream.flush().await?;
             self.config.sasl.authenticate_to(&mut stream, addresses, self.config.hello).await?;
-            stream.write_all(&[TEST_MARK, self.addresses.me().0.to_be_bytes()].concat()).await?;
+            stream.write_all(&[&TEST_MARK[..], &self.addresses.me().0.to_be_bytes(), &FILLER].concat()).await?;
             stream.flush().await?;
             let responder = stream.read_i64().await?;
             if responder != sid.0 {
                 return Err(io::Error::other(format!("a server with the myid {responder} responds there")));
             }
             let response = stream.read_u8().await?;
+            skip_filler(&mut stream).await?;
             Ok((stream, response))
         };
         timeout(self.config.hello, exchange).await?.map_err(|error: io::Error| match error.kind() {
@@ -234,13 +245,17 @@ pub(super) async fn read_request(stream: &mut Stream, received: &[u8]) -> io::Re
     let mark = request.read_u64().await?;
     let caller = Sid::new(request.read_i64().await?);
     match caller {
-        Some(caller) if mark.to_be_bytes() == TEST_MARK => Ok(caller),
+        Some(caller) if mark.to_be_bytes() == TEST_MARK => skip_filler(&mut request).await.map(|()| caller),
         Some(_) | None => Err(io::Error::other("an invalid request for a test")),
     }
 }
 
+async fn skip_filler(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
+    stream.read_exact(&mut FILLER.to_vec()).await.map(drop)
+}
+
 pub(super) async fn write_response(stream: &mut Stream, me: Sid, response: TestResponse) -> io::Result<()> {
-    stream.write_all(&[&me.0.to_be_bytes()[..], &[response as u8]].concat()).await?;
+    stream.write_all(&[&me.0.to_be_bytes()[..], &[response as u8], &FILLER].concat()).await?;
     stream.flush().await
 }
 

@@ -18,6 +18,7 @@ pub(super) fn own_state(view: &ServerView) -> MemberState {
         serves: role_status.serves,
         hangs: view.pulse.hangs(view.clock.now().instant).is_some(),
         is_cut_off: role_status.is_cut_off,
+        stalls: view.pulse.are_writes_stalled(),
         lags: harmful_lag(view).is_some(),
         disk_full: view.pulse.disk_is_full(),
         draining: drain != DrainPhase::Off,
@@ -66,6 +67,7 @@ impl Checks {
         let mut results = Self::live(Some(view)).results;
         let quorum = check(Trouble::NoLeader, no_leader)
             .and_then(|()| check(Trouble::CutOff, "the server hears nothing from its quorum"))
+            .and_then(|()| check(Trouble::Stalls, "writes are not being committed"))
             .and_then(|()| check(Trouble::Lags, "the server lags behind its leader"));
         results.extend([("data", Ok(())), ("quorum", quorum), ("disk", disk)]);
         let is_lost = view.settings_health.lock().trust == SettingsTrust::Lost;

@@ -114,6 +114,7 @@ pub(super) fn member_info(view: &ServerView, reader: &PathReader) -> MemberInfo 
         role: role_status.mode,
         serves: role_status.serves,
         is_cut_off: role_status.is_cut_off,
+        stalls: state.stalls,
         link_tests: ensemble.map(|_| role_status.link_tests.iter().map(|(sid, test)| (sid.0, test.clone())).collect()),
         zxid: view.database.read().last_zxid().to_string(),
         leader: role_status.leader.map(|leader| leader.0),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use zkd_core::replication::peer::Mode;
+use zkd_core::replication::peer::{LinkTest, Mode};
 
 use super::disk_figures::Spaces;
 use super::json::Json;
@@ -18,9 +18,10 @@ pub(super) fn names() -> Vec<&'static str> {
 }
 
 #[cfg(test)]
-const NAMES: [&str; 15] = [
+const NAMES: [&str; 16] = [
     "app_quotas_full",
     "failures_tolerated",
+    "failed_link_tests",
     "serving",
     "last_processed_zxid",
     "disk_full",
@@ -45,6 +46,7 @@ pub(super) fn zkd_gauges(view: &ServerView) -> Vec<(&'static str, Option<Json>)>
     let expiry_s = view.certificates.iter().filter_map(|tls| tls.expiry_s()).min();
     let role_status = Arc::clone(&view.role_status.read());
     let followers = role_status.learners.iter().filter(|learner| !learner.observer).count();
+    let failed_tests = role_status.link_tests.values().filter(|test| matches!(test, LinkTest::Failed(_))).count();
     let mut gauges = vec![
         ("serving", number(role_status.serves)),
         ("last_processed_zxid", Some(view.database.read().last_zxid().0.into())),
@@ -59,6 +61,7 @@ pub(super) fn zkd_gauges(view: &ServerView) -> Vec<(&'static str, Option<Json>)>
         ("event_loop_busy_ms", Some((view.event_loop.busy_time().as_millis() as u64).into())),
         ("client_threads", Some(view.info.client_threads.into())),
         ("failures_tolerated", role_status.failures_tolerated().map(Json::from)),
+        ("failed_link_tests", Some(failed_tests.into())),
         // Apache dropped this name in 3.6. ClickHouse recognises the leader by it.
         ("followers", (role_status.mode == Mode::Leader).then(|| followers.into())),
     ];

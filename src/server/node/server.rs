@@ -171,7 +171,9 @@ impl Server {
             history_changed: backups.history_changed(),
         };
         let task = EventLoop::new(peer, executor, Arc::clone(&view.clock))?;
-        view.pulse.beat(view.clock.now().instant, false);
+        let now = view.clock.now().instant;
+        view.pulse.note_commits(now, zkd_core::wire::ids::Zxid::ZERO, false);
+        view.pulse.beat(now, false);
         let event_loop_task = threads.event_loop.spawn(task.run(inbox));
         let reloader = start_reloader(live_settings)?;
         view.reloader.get_or_init(|| reloader);

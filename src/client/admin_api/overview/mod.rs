@@ -268,6 +268,10 @@ pub struct MemberInfo {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "typescript", ts(skip))]
     pub is_cut_off: bool,
+    /// Whether the writes that it has logged have long been waiting for their commit.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "typescript", ts(skip))]
+    pub stalls: bool,
     /// What its tests of the other voters' ports have shown, by their ids. Apache's servers and 0.6.0 have no such tests.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "typescript", ts(skip))]
@@ -505,9 +509,20 @@ impl MemberInfo {
     /// The part that decides about its health.
     #[must_use]
     pub fn state(&self) -> MemberState {
-        let Self { role: mode, is_cut_off, disk_full, draining, drain_paused, .. } = *self;
+        let Self { role: mode, is_cut_off, stalls, disk_full, draining, drain_paused, .. } = *self;
         let serves = self.serves && !self.lacks_client_port();
         let (hangs, zxid) = (self.hangs.is_some(), Zxid(self.zxid().cast_signed()));
-        MemberState { mode, serves, hangs, is_cut_off, lags: self.lags(), disk_full, draining, drain_paused, zxid }
+        MemberState {
+            mode,
+            serves,
+            hangs,
+            is_cut_off,
+            stalls,
+            lags: self.lags(),
+            disk_full,
+            draining,
+            drain_paused,
+            zxid,
+        }
     }
 }

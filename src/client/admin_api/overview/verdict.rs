@@ -130,6 +130,10 @@ fn assess(members: &[Member], is_complete: bool) -> Assessment {
         (Some(info), _) | (None, Some(info)) if info.hangs.is_some() => {
             (Level::Unknown, "Cannot tell whether writes are possible: the leader or standalone server hangs.")
         }
+        (Some(info), _) | (None, Some(info)) if info.stalls => (
+            Level::Failed,
+            "Writes are blocked: the last ones have been waiting for their commit for more than 5 s. Check the disks.",
+        ),
         (None, Some(_)) if no_client_can_connect(members) => {
             (Level::Failed, "No running member has clientPort or secureClientPort, so no client can connect.")
         }
@@ -317,17 +321,22 @@ fn without_leader(members: &[Member], is_complete: bool) -> (Level, &'static str
 /// A leader goes on for some seconds after its followers have frozen or their disks have stopped, but commits nothing.
 fn relies_on_silent_members(leader: &MemberInfo, members: &[Member]) -> bool {
     let works = |member: &Member| member.info.as_ref().is_some_and(|info| info.state().works());
-    let is_heard = |member: &Member| works(member) || follows_unasked(member, leader);
-    let is_in_quorum = |member: &Member| member.id.is_some_and(|id| leader.quorum.contains(&id));
+    // An Apache leader does not tell its quorum, so any voter may be in it.
+    let is_in_quorum = |member: &Member| {
+        if leader.quorum.is_empty() { member.voter } else { member.id.is_some_and(|id| leader.quorum.contains(&id)) }
+    };
+    let is_heard = |member: &Member| works(member) || (cannot_be_asked(member) && is_in_quorum(member));
     let has_silent_follower = members.iter().any(|member| is_in_quorum(member) && !is_heard(member));
     has_silent_follower && tolerance(members, |member| member.voter, is_heard).is_none()
 }
 
 /// Whether a member that could not be asked follows the leader.
 fn follows_unasked(member: &Member, leader: &MemberInfo) -> bool {
-    member.info.is_none()
-        && matches!(member.absence, Absence::NotAsked | Absence::BadCertificate)
-        && member.id.is_some_and(|id| leader.quorum.contains(&id))
+    cannot_be_asked(member) && member.id.is_some_and(|id| leader.quorum.contains(&id))
+}
+
+fn cannot_be_asked(member: &Member) -> bool {
+    member.info.is_none() && matches!(member.absence, Absence::NotAsked | Absence::BadCertificate)
 }
 
 /// Whether a member that could not be asked follows the leader, and nothing suggests that the other members would refuse it.
@@ -393,6 +402,9 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<Finding> {
     if info.is_cut_off {
         let silent = if info.role == Mode::Leader { "its quorum" } else { "its leader" };
         say(Subject::Service, Failure, &format!("hears nothing from {silent}, and accepts no new clients"));
+    }
+    if info.stalls && info.role == Mode::Follower && leader.is_none_or(|leader| !leader.stalls && !leader.disk_full) {
+        say(Subject::Service, Failure, "has writes that its leader does not commit");
     }
     if let Some((followed, leader)) = info.leader.zip(leader.and_then(|leader| leader.id))
         && info.role == Mode::Follower
@@ -715,6 +727,24 @@ mod tests {
         members[0].info.as_mut().unwrap().hangs = Some("its log makes no progress".to_owned());
         assert_eq!(judge(&members, true).level, Level::AtRisk);
         members[2].info.as_mut().unwrap().is_cut_off = true;
+        assert_eq!(judge(&members, true).level, Level::Unknown);
+    }
+
+    #[test]
+    fn writable_needs_commits() {
+        let mut members = ensemble(["follower", "leader", "follower"]);
+        for at in [0, 2] {
+            members[at].info.as_mut().unwrap().stalls = true;
+        }
+        assert_eq!(judge(&members, true).level, Level::Unknown, "an Apache leader tells nothing");
+        members[1].info.as_mut().unwrap().stalls = true;
+        assert_eq!(judge(&members, true).level, Level::Failed);
+    }
+
+    #[test]
+    fn an_apache_leader_without_followers_that_answer_is_not_known_to_be_writable() {
+        let mut members = ensemble(["away", "leader", "away"]);
+        members[1].info.as_mut().unwrap().quorum.clear();
         assert_eq!(judge(&members, true).level, Level::Unknown);
     }
 

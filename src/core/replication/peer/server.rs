@@ -211,6 +211,12 @@ impl QuorumPeer {
         self.state.log.committed
     }
 
+    /// Whether this server works with a quorum, and has logged a txn that is not committed yet.
+    #[must_use]
+    pub fn awaits_commit(&self) -> bool {
+        self.state.role_status.mode.has_quorum() && self.state.log.last > self.state.log.committed
+    }
+
     /// Whether a server that has to stop has finished what it has accepted. On a full disk it cannot finish the rest, and no
     /// client has received a response to those writes.
     #[must_use]

@@ -165,7 +165,9 @@ impl EventLoop {
     fn record_heartbeat(&self, now: time::Instant) {
         let files = &self.executor.files;
         let disk_has_work = !files.is_idle() || files.waiting_bytes() > 0;
-        self.executor.clients.pulse.beat(now, disk_has_work);
+        let pulse = &self.executor.clients.pulse;
+        pulse.note_commits(now, self.peer.committed(), self.peer.awaits_commit());
+        pulse.beat(now, disk_has_work);
     }
 
     /// Wakes backups that wait for the next txn, if there is one.
