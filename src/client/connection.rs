@@ -31,14 +31,20 @@ pub struct Connection {
     input: Vec<u8>,
     /// The part of `input` that contains received frames which were not taken yet.
     filled: Range<usize>,
+    reply_bytes_max: usize,
 }
 
 /// The initial size of the read buffer. Most connections of a load generator never need more.
 const INPUT_BYTES_MIN: usize = 4 << 10;
 /// Up to this length the read buffer grows to save system calls. It grows further only to fit a longer frame.
 const INPUT_BYTES_FAST: usize = 256 << 10;
-/// A longer reply is a protocol error: `jute.maxbuffer`, the limit of servers, is 1 MB by default.
-pub(super) const REPLY_BYTES_MAX: usize = 64 << 20;
+/// A larger read buffer is freed when it is empty. Few replies need one.
+const INPUT_BYTES_KEPT: usize = 16 << 20;
+/// A longer first reply comes from a server of another protocol, such as HTTP.
+const HANDSHAKE_BYTES_MAX: usize = 64 << 10;
+/// The longest frame that the protocol can express. A list of children has no other limit. The read buffer grows only as the bytes
+/// arrive, so a wrong length costs no memory.
+const REPLY_BYTES_MAX: usize = i32::MAX as usize;
 
 /// The request for a new session, for [`Connection::open`].
 #[must_use]
@@ -86,7 +92,8 @@ impl Connection {
         stream: Stream,
         request: &ConnectRequest<'_>,
     ) -> Result<(Self, ConnectResponse), ConnectionError> {
-        let mut connection = Self { stream, out: Vec::new(), sent: 0, input: vec![0; INPUT_BYTES_MIN], filled: 0..0 };
+        let (input, reply_bytes_max) = (vec![0; INPUT_BYTES_MIN], HANDSHAKE_BYTES_MAX);
+        let mut connection = Self { stream, out: Vec::new(), sent: 0, input, filled: 0..0, reply_bytes_max };
         connection.queue(|out| {
             let frame = start_frame(out);
             request.encode(out);
@@ -97,6 +104,7 @@ impl Connection {
         if response.timeout_ms <= 0 {
             return Err(ConnectionError::SessionRefused);
         }
+        connection.reply_bytes_max = REPLY_BYTES_MAX;
         Ok((connection, response))
     }
 
@@ -162,6 +170,9 @@ impl Connection {
         let full = self.filled.end == self.input.len();
         if self.filled.is_empty() {
             self.filled = 0..0;
+            if self.input.len() > INPUT_BYTES_KEPT {
+                self.input = vec![0; INPUT_BYTES_FAST];
+            }
         } else if full && self.filled.start > 0 {
             self.input.copy_within(self.filled.clone(), 0);
             self.filled = 0..self.filled.len();
@@ -178,7 +189,7 @@ impl Connection {
     pub fn next_frame(&mut self) -> Result<Option<Range<usize>>, ConnectionError> {
         let Some(length) = self.input[self.filled.clone()].first_chunk::<4>() else { return Ok(None) };
         let length = u32::from_be_bytes(*length) as usize;
-        if length > REPLY_BYTES_MAX {
+        if length > self.reply_bytes_max {
             return Err(ConnectionError::ReplyTooLong(length));
         }
         let frame = self.filled.start + 4..self.filled.start + 4 + length;

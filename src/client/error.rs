@@ -36,6 +36,12 @@ impl ClientError {
     pub fn is(&self, expected: ErrorCode) -> bool {
         matches!(self, Self::Code { code, .. } if *code == expected)
     }
+
+    /// Whether the request was lost with its connection, so that it is worth another try.
+    #[must_use]
+    pub fn is_connection_lost(&self) -> bool {
+        self.is(ErrorCode::CONNECTION_LOSS) || self.is(ErrorCode::REQUEST_TIMEOUT)
+    }
 }
 
 impl From<nom::Err<JuteError>> for ClientError {

@@ -30,7 +30,7 @@
 //! # }
 //! ```
 //!
-//! [`Security`] adds TLS and a login with SASL to both.
+//! [`Security`] adds TLS and a login with SASL to both. [`tree`] reads and deletes whole subtrees through such pipelines.
 
 pub mod admin_api;
 mod connect_string;
@@ -45,6 +45,7 @@ mod security;
 mod session;
 #[cfg(test)]
 mod tests;
+pub mod tree;
 mod watched_event;
 mod watches;
 mod writable_server;
@@ -67,6 +68,9 @@ use tokio::sync::{mpsc, oneshot};
 pub use watched_event::{EventKind, KeeperState, WatchedEvent};
 use zkd_core::config::ClientConfig;
 use zkd_core::wire::proto::ErrorCode;
+
+/// How often [`Client::wait_or_repeat`] sends a request.
+const ATTEMPTS_MAX: usize = 3;
 
 /// Where a client connects, and how.
 #[derive(Clone, Debug)]
@@ -208,6 +212,21 @@ impl Client {
     #[must_use]
     pub fn wait_until_connected_at_most(&self, time: Duration) -> bool {
         self.state.wait_connected(time)
+    }
+
+    /// Waits for the response to a request that is safe to repeat. If the connection is lost, `ask` sends it again on the next one.
+    ///
+    /// # Errors
+    /// Those of the last attempt.
+    pub fn wait_or_repeat<T>(&self, first: Pending<T>, ask: impl Fn() -> Pending<T>) -> Result<T, ClientError> {
+        let mut response = first.wait();
+        for _ in 1..ATTEMPTS_MAX {
+            match &response {
+                Err(error) if error.is_connection_lost() && self.wait_until_connected() => response = ask().wait(),
+                _ => break,
+            }
+        }
+        response
     }
 
     /// Adds an identity to the session, on this connection and all later ones. If the server refuses it, the session ends

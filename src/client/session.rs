@@ -22,7 +22,7 @@ use zkd_io::security::tls::Stream;
 use zkd_io::sockets::connect::connect_any;
 use zkd_io::sockets::resolve::locate;
 
-use super::connection::{Connection, REPLY_BYTES_MAX, put_request};
+use super::connection::{Connection, put_request};
 use super::error::{ConnectionError, ConnectionFailure};
 use super::watched_event::{EventKind, KeeperState, WatchedEvent};
 use super::watches::{ClientWatchKind, Watches};
@@ -531,7 +531,7 @@ impl SessionThread {
 const FRAME_XID: std::ops::Range<usize> = 4..8;
 
 /// Longer frames are not sent: no server accepts them.
-pub(super) const REQUEST_BYTES_MAX: usize = REPLY_BYTES_MAX;
+pub(super) const REQUEST_BYTES_MAX: usize = 64 << 20;
 
 /// The session that a new connection opens or continues.
 struct NextSession {

@@ -77,9 +77,8 @@ fn code(pending: Pending<()>) -> ErrorCode {
 fn malformed_replies_break_the_connection_and_not_the_session() {
     let listener = listen();
     let (client, _) = start(options(&[&listener]));
-    let malformed: [&[u8]; 5] = [
-        // A length that no response has; one that is negative.
-        b"\x7f\xff\xff\xff",
+    let malformed: [&[u8]; 4] = [
+        // A negative length.
         b"\xff\xff\xff\xff",
         // Too short for a header.
         b"\0\0\0\x02ab",
@@ -185,4 +184,27 @@ fn invalid_requests_are_refused_before_they_are_sent() {
     assert_eq!(client.sync("a").wait(), Err(ClientError::InvalidPath(InvalidPath::Relative)));
     let no_acl = client.create_with_acl("/a", None, &[], CreateMode::Persistent).wait();
     assert!(no_acl.expect_err("refused").is(ErrorCode::INVALID_ACL));
+}
+
+#[test]
+fn a_list_of_children_may_be_longer_than_any_request() {
+    let listener = listen();
+    let (client, _) = start(options(&[&listener]));
+    let children = client.get_children("/leak", Watch::No);
+    let mut stream = accept(&listener, 20_000);
+    let xid = i32::from_be_bytes(*read_frame(&mut stream).first_chunk().expect("an xid"));
+    let name = "n".repeat(1 << 20);
+    let count = session::REQUEST_BYTES_MAX / name.len() + 1;
+    let mut reply = Vec::new();
+    let frame = start_reply(&mut reply, ReplyHeader { xid, zxid: Zxid(5), error: ErrorCode::OK });
+    reply.int(count as i32);
+    (0..count).for_each(|_| reply.ustring(&name));
+    zkd_core::wire::proto::Stat::default().encode(&mut reply);
+    end_frame(&mut reply, frame);
+    stream.write_all(&reply).expect("sent");
+    assert_eq!(children.wait().expect("listed").0.len(), count);
+
+    let next = client.sync("/");
+    answer(&mut stream);
+    assert_eq!(code(next), ErrorCode::OK);
 }

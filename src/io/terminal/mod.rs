@@ -9,4 +9,4 @@ pub mod safe_text;
 pub mod signals;
 
 pub use exit::{INVOCATION_ERROR, exit_code, report_error};
-pub use print::{print_error_line, print_screen, print_text};
+pub use print::{LineBuffer, print_error_line, print_screen, print_text};

@@ -26,6 +26,29 @@ pub fn print_screen(text: &str) {
     print(io::stdout().lock(), CLEAR, text);
 }
 
+/// Prints many lines to standard output with few system calls. The last ones are printed when it is dropped.
+#[derive(Default)]
+pub struct LineBuffer(String);
+
+impl LineBuffer {
+    const BYTES_MAX: usize = 8 << 10;
+
+    /// Adds a line, which has no line end yet.
+    pub fn push(&mut self, line: &str) {
+        self.0.extend([line, "\n"]);
+        if self.0.len() >= Self::BYTES_MAX {
+            print_text(&self.0);
+            self.0.clear();
+        }
+    }
+}
+
+impl Drop for LineBuffer {
+    fn drop(&mut self) {
+        print_text(&self.0);
+    }
+}
+
 fn print(mut out: impl Write + IsTerminal, control: &str, text: &str) {
     let text = if out.is_terminal() { format!("{control}{}", SafeLines(text)) } else { format!("{control}{text}") };
     let _gone = out.write_all(text.as_bytes()).and_then(|()| out.flush());

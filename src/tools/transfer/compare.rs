@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use clap::ValueEnum;
 use zkd_client::Client;
+use zkd_client::tree::ReadAhead;
 use zkd_core::wire::proto::{Acl, ErrorCode, Perms};
 use zkd_io::terminal::interrupt::Interrupt;
 
@@ -13,7 +14,7 @@ use super::export::{hides_hashes, is_open};
 use super::format::Counters;
 use super::identities::{IMPORT_USER, SessionIdentities};
 use super::import_file::ImportFile;
-use super::live_znode::{AskedZnode, LiveZnode, ReadAhead, exists};
+use super::live_znode::{AskedZnode, LiveZnode, exists};
 use super::path_below;
 use super::survey::{Steps, Survey};
 use crate::common::acl_text::entry_text;
@@ -79,7 +80,7 @@ pub(super) fn compare(
     survey.steps.iter_mut().for_each(Steps::reset);
     let mut comparison =
         ImportComparison { target, steps: &mut survey.steps, on_conflict, report, counts: Counts::default() };
-    let mut read_ahead = ReadAhead::new();
+    let mut read_ahead = ReadAhead::default();
     let mut asked: VecDeque<Compared> = VecDeque::new();
     file.each_znode(identities, |index, znode| {
         interrupt.check()?;

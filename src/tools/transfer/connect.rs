@@ -4,6 +4,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
+use zkd_client::tree::ListError;
 use zkd_client::{Chroot, Client, ClientError, ConnectString, KeeperState, Options, Security, SessionState};
 use zkd_core::wire::proto::ErrorCode;
 use zkd_io::terminal::interrupt::Interrupt;
@@ -87,11 +88,6 @@ fn start(
     Ok((client, events))
 }
 
-/// Whether a request has failed because the connection was lost, so that it is worth another try.
-pub(super) fn is_connection_lost(error: &ClientError) -> bool {
-    error.is(ErrorCode::CONNECTION_LOSS) || error.is(ErrorCode::REQUEST_TIMEOUT)
-}
-
 /// An error with what the user can do about it.
 pub(super) fn explain(client: &Client, error: ClientError) -> anyhow::Error {
     let ClientError::Code { code, path } = &error else { return error.into() };
@@ -127,4 +123,10 @@ pub(super) fn explain(client: &Client, error: ClientError) -> anyhow::Error {
         _ => return error.into(),
     };
     anyhow::Error::new(error).context(text)
+}
+
+/// The same for a walk that cannot go on.
+pub(super) fn explain_listing(client: &Client, error: ListError) -> anyhow::Error {
+    let context = error.to_string();
+    explain(client, error.cause).context(context)
 }

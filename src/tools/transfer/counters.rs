@@ -6,18 +6,18 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
 
+use zkd_client::tree::{ReadAhead, child_path};
 use zkd_client::{Client, ClientError, Op, Pending, Watch};
 use zkd_core::wire::path::{RAISE_COUNTER, split};
 use zkd_core::wire::proto::{ErrorCode, Stat};
 use zkd_io::terminal::interrupt::Interrupt;
 
 use super::compare::ImportTarget;
-use super::connect::{explain, is_connection_lost};
+use super::connect::explain;
 use super::format::{Counters, ExportedZnode, Lifetime};
 use super::import_file::ImportFile;
-use super::live_znode::ReadAhead;
+use super::path_below;
 use super::survey::{Steps, Survey};
-use super::{child_path, path_below};
 use crate::common::progress::{Progress, Unit};
 
 /// The outcome for the znodes whose counters were lower than in the file.
@@ -37,7 +37,7 @@ pub(super) struct RaisedCounters {
 /// If the connection is lost.
 pub(super) fn can_raise_counters(client: &Client) -> anyhow::Result<bool> {
     match client.multi(&[Op::SetDataWithVersion { path: "/", data: None, version: i32::MIN }]).wait() {
-        Err(error) if is_connection_lost(&error) => Err(explain(client, error)),
+        Err(error) if error.is_connection_lost() => Err(explain(client, error)),
         Err(error) => Ok(!is_unsupported(&error)),
         Ok(()) => Ok(true),
     }
@@ -77,7 +77,7 @@ pub(super) fn first_with_lower_counters(
         }
         Ok(interrupt.check()?)
     })?;
-    let (mut first, mut asked, mut read_ahead) = (None, VecDeque::new(), ReadAhead::new());
+    let (mut first, mut asked, mut read_ahead) = (None, VecDeque::new(), ReadAhead::default());
     file.each_znode(target.identities, |index, znode| {
         interrupt.check()?;
         let steps = survey.steps[index];
@@ -129,7 +129,7 @@ pub(super) fn raise_counters(
     }
     let client = target.client;
     let mut progress = Progress::start("setting versions", Unit::Znodes, Some(survey.znodes_with_counters));
-    let mut raiser = Raiser { client, sent: VecDeque::new(), read_ahead: ReadAhead::new(), result };
+    let mut raiser = Raiser { client, sent: VecDeque::new(), read_ahead: ReadAhead::default(), result };
     let mut asked = VecDeque::new();
     file.each_znode(target.identities, |index, znode| {
         if znode.counters == Counters::default() {
@@ -169,7 +169,7 @@ impl AskedCounters {
     ) -> anyhow::Result<Option<String>> {
         let (live_data, stat) = match self.live.wait() {
             Ok(live) => live,
-            Err(error) if is_connection_lost(&error) => return Err(explain(client, error)),
+            Err(error) if error.is_connection_lost() => return Err(explain(client, error)),
             // No leader would let the import raise the counters of a znode that is gone, or that it may not read.
             Err(_) => return Ok(None),
         };
@@ -239,7 +239,7 @@ impl Raiser<'_> {
                 "they can be set only if the leader is a zkd server".to_owned()
             }
             ClientError::Code { path: Some(_), .. }
-                if !is_connection_lost(&error) && self.client.state().is_alive() =>
+                if !error.is_connection_lost() && self.client.state().is_alive() =>
             {
                 explain(self.client, error).to_string()
             }

@@ -1,11 +1,12 @@
 //! Walks a subtree of a database on disk, in the same order as for a running server.
 
+use zkd_client::tree::child_path;
 use zkd_core::database::pipeline::Database;
 use zkd_core::database::tree::{Tree, TtlEncoding, ZnodeOwner, ZnodeRef};
 use zkd_core::wire::ids::Zxid;
 use zkd_io::terminal::interrupt::Interrupt;
 
-use super::{SYSTEM_NAME, child_path};
+use super::SYSTEM_NAME;
 use crate::common::load::load_database;
 use crate::common::offline::{PointInTime, find_position};
 use crate::common::source::SourceArgs;

@@ -14,18 +14,18 @@ use jiff::Timestamp;
 use serde_json::json;
 use zkd_client::Client;
 use zkd_client::admin_api::overview::Targets;
+use zkd_client::tree::WalkedZnode;
 use zkd_core::database::tree::{ZnodeOwner, ZnodeRef};
 use zkd_core::wire::proto::{Acl, ErrorCode, OPEN_ACL, Perms};
 use zkd_io::terminal::interrupt::{Interrupt, is_interrupted};
 use zkd_io::terminal::{INVOCATION_ERROR, print_error_line, report_error};
 
-use super::connect::{connect, explain};
+use super::connect::{connect, explain, explain_listing};
 use super::database_tree;
 use super::format::{self, Counters, ExportedZnode, FORMAT, Header, Lifetime};
 use super::identities::SessionIdentities;
-use super::live_znode::{AskedZnode, LiveZnode};
+use super::live_znode::{LiveReader, LiveZnode};
 use super::server_kind::ServerKind;
-use super::server_tree::ServerTree;
 use crate::backup::key_args::IdentityArgs;
 use crate::common::connect_args::{ConnectArgs, LOCAL_SERVER};
 use crate::common::offline::PointInTime;
@@ -193,17 +193,16 @@ const fn lifetime(owner: ZnodeOwner) -> Lifetime {
 
 fn export_server(job: &Export<'_>, source: &str, client: &Client, interrupt: Interrupt) -> anyhow::Result<()> {
     let kind = ServerKind::ask(client);
-    let root =
-        AskedZnode::ask_with_owner(client, job.path.clone()).wait(client).map_err(|error| explain(client, error))?;
-    let Some(root) = root else { bail!("{} does not exist in {source}", job.path) };
+    let mut tree = kind.walk(client, &job.path, LiveReader { asks_for_owners: true });
+    let Some(root) = tree.next() else { bail!("{} does not exist in {source}", job.path) };
+    let root = root?.znode.map_err(|error| explain(client, error))?;
     if hides_hashes(&root.acl) {
         bail!("{}", hidden_acl(&job.path));
     }
-    let num_children = root.stat.num_children;
     let mut output = ExportFile::start(job, source, None, None, interrupt)?;
     output.write_live(&job.path, root, kind)?;
-    let mut tree = ServerTree::below(client, kind, &job.path, num_children).with_owners();
-    while let Some((path, znode)) = tree.next()? {
+    while let Some(walked) = tree.next() {
+        let WalkedZnode { path, znode } = walked.map_err(|error| explain_listing(client, error))?;
         match znode {
             Ok(znode) if !hides_hashes(&znode.acl) => output.write_live(&path, znode, kind)?,
             Err(error) if !error.is(ErrorCode::NO_AUTH) => return Err(explain(client, error)),

@@ -16,7 +16,7 @@ use zkd_io::terminal::safe_text::{Safe, ShortData, json_line};
 use zkd_io::terminal::{INVOCATION_ERROR, print_error_line, print_text, report_error};
 
 use super::compare::{Counts, Difference, ImportTarget, OnConflict, compare};
-use super::connect::{connect, connect_without_chroot, explain, is_connection_lost};
+use super::connect::{connect, connect_without_chroot, explain};
 use super::counters::{can_raise_counters, first_with_lower_counters};
 use super::export::is_closed_pipe;
 use super::extra::{delete_extra, find_extra};
@@ -365,7 +365,7 @@ fn create_with_ancestors(client: &Client, path: &str) -> anyhow::Result<()> {
 }
 
 fn is_lost(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<ClientError>().is_some_and(is_connection_lost)
+    error.downcast_ref::<ClientError>().is_some_and(ClientError::is_connection_lost)
 }
 
 /// A difference, as a line for people and scripts.

@@ -22,7 +22,6 @@ mod live_znode;
 mod objects;
 mod request_size;
 mod server_kind;
-mod server_tree;
 mod survey;
 mod write;
 
@@ -33,11 +32,6 @@ pub use survey::check_export;
 /// The servers' own top-level znode. Export and import skip it.
 const SYSTEM_NAME: &str = "zookeeper";
 const SYSTEM_PATH: &str = "/zookeeper";
-
-/// The path of a child.
-fn child_path(parent: &str, name: &str) -> String {
-    format!("{}/{name}", if parent == "/" { "" } else { parent })
-}
 
 /// The path of a znode of a file, whose own path is below `/`, in the subtree `root`.
 fn path_below(root: &str, path: &str) -> String {
@@ -54,7 +48,6 @@ mod tests {
 
     #[test]
     fn paths_are_joined_at_the_root_as_well() {
-        assert_eq!((child_path("/", "a"), child_path("/a", "b")), ("/a".to_owned(), "/a/b".to_owned()));
         let joined =
             [("/", "/"), ("/", "/a"), ("/x/y", "/"), ("/x", "/a/b")].map(|(root, path)| path_below(root, path));
         assert_eq!(joined, ["/", "/a", "/x/y", "/x/a/b"]);

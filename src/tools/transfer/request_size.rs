@@ -11,7 +11,6 @@ use zkd_io::terminal::safe_text::Safe;
 use super::compare::ImportTarget;
 use super::connect::explain;
 use super::import_file::ImportFile;
-use super::live_znode::repeat;
 use super::path_below;
 use super::survey::Survey;
 use super::write::{BATCH_BYTES, ImportChange};
@@ -72,7 +71,7 @@ fn is_accepted(target: &ImportTarget<'_>, bytes: usize) -> anyhow::Result<bool> 
     let mut path = "/zkd-import/size-check".to_owned();
     path += &"-".repeat(bytes.saturating_sub(EXISTS_BYTES + client.server_path(&path).len()));
     let ask = || client.exists(&path, Watch::No);
-    match repeat(client, ask(), ask) {
+    match client.wait_or_repeat(ask(), ask) {
         Ok(_) => Ok(true),
         // A confined application may not look there, but the server has read the request.
         Err(error) if error.is(ErrorCode::NO_AUTH) => Ok(true),

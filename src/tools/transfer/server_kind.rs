@@ -1,11 +1,12 @@
 //! How ClickHouse Keeper differs from ZooKeeper for export and import. The source is `src/Coordination` of ClickHouse.
 
 use zkd_client::Client;
+use zkd_client::tree::{TreeWalk, ZnodeReader};
 use zkd_core::wire::path::NEXT_SEQUENCE_MAX;
 use zkd_core::wire::proto::Stat;
 
-use super::SYSTEM_NAME;
 use super::format::Counters;
+use super::{SYSTEM_NAME, SYSTEM_PATH};
 
 /// What a running server is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,8 +24,14 @@ impl ServerKind {
         if is_keeper { Self::ClickHouseKeeper } else { Self::ZooKeeper }
     }
 
+    /// A walk through a subtree, without the znodes of the server itself.
+    pub(super) fn walk<'a, R: ZnodeReader>(self, client: &'a Client, root: &str, reader: R) -> TreeWalk<'a, R> {
+        let has_chroot = client.server_path(SYSTEM_PATH) != SYSTEM_PATH;
+        TreeWalk::new(client, root, reader).without_top_level(if has_chroot { &[] } else { self.system_names() })
+    }
+
     /// The children of the root that belong to the server itself. Keeper has ZooKeeper's as well if its data was converted.
-    pub(super) const fn system_names(self) -> &'static [&'static str] {
+    const fn system_names(self) -> &'static [&'static str] {
         match self {
             Self::ZooKeeper => &[SYSTEM_NAME],
             Self::ClickHouseKeeper => &[SYSTEM_NAME, "keeper"],

@@ -16,8 +16,10 @@ pub(super) enum CommandError {
     Text(String),
     /// The shell has no command of this name.
     UnknownCommand(String),
-    /// The file of `-client-configuration` cannot be used.
+    /// The shell's own options are invalid, or the file of `-client-configuration` cannot be used.
     Configuration(String),
+    /// The command has already printed what has failed, to standard output as in Apache's shell.
+    Reported,
 }
 
 impl CommandError {
@@ -34,7 +36,7 @@ impl CommandError {
         match self {
             Self::UnknownCommand(_) => 127,
             Self::Configuration(_) => 2,
-            Self::Code(..) | Self::Text(_) => 1,
+            Self::Code(..) | Self::Text(_) | Self::Reported => 1,
         }
     }
 }
@@ -64,6 +66,7 @@ impl fmt::Display for CommandError {
             }
             Self::Text(text) | Self::Configuration(text) => f.write_str(text),
             Self::UnknownCommand(name) => write!(f, "Command not found: Command not found {name}"),
+            Self::Reported => Ok(()),
         }
     }
 }

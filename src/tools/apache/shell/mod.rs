@@ -291,13 +291,17 @@ impl Shell {
                 self.exit_code = 0;
                 next
             }
-            Err(error) => {
-                self.exit_code = error.exit_code();
-                print_error_line(error.to_string());
-                self.explain_failure();
-                Next::Continue
-            }
+            Err(error) => self.fail(&error),
         }
+    }
+
+    fn fail(&mut self, error: &CommandError) -> Next {
+        self.exit_code = error.exit_code();
+        if !matches!(error, CommandError::Reported) {
+            print_error_line(error.to_string());
+        }
+        self.explain_failure();
+        Next::Continue
     }
 
     fn command(&mut self, name: &str, words: &[String]) -> Result<Next, CommandError> {

@@ -5,6 +5,7 @@ use base64::prelude::BASE64_STANDARD;
 use zkd_client::Watch;
 use zkd_core::config::DynamicConfig;
 use zkd_core::wire::proto::ErrorCode;
+use zkd_io::terminal::LineBuffer;
 
 use super::command_error::CommandError;
 use super::print::{self, print_line};
@@ -21,8 +22,9 @@ pub(super) fn ls(shell: &mut Shell, command: &ParsedCommand) -> Result<(), Comma
     let (path, watch) = (command.word(1), watch(command));
     let client = shell.client()?;
     if command.has("R") {
+        let mut lines = LineBuffer::default();
         return tree::visit(client, path, watch, |path| {
-            print_line(path);
+            lines.push(path);
             Ok(())
         });
     }

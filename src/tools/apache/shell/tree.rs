@@ -1,26 +1,10 @@
-//! Commands on whole trees: what Apache's `ZKUtil` does for `ls -R`, `setAcl -R`, `deleteall` and quotas.
+//! Visits a subtree as Apache's `ZKUtil` does, for `ls -R`, `setAcl -R` and quotas.
 
-use std::collections::VecDeque;
-
-use zkd_client::{Client, ClientError, Op, Watch};
-use zkd_core::wire::proto::ErrorCode;
+use zkd_client::tree::{StatReader, TreeWalk, WalkedZnode, ZnodeReader};
+use zkd_client::{Client, ClientError, Pending, Watch};
+use zkd_core::wire::proto::{ErrorCode, Stat};
 
 use super::command_error::CommandError;
-
-/// Multis in flight while a tree is deleted.
-const MULTIS_MAX: usize = 10;
-
-/// The paths of a znode and its descendants, parents first.
-pub(super) fn list(client: &Client, path: &str) -> Result<Vec<String>, ClientError> {
-    let mut tree = vec![path.to_owned()];
-    let mut at = 0;
-    while let Some(parent) = tree.get(at).cloned() {
-        let (children, _) = client.get_children(&parent, Watch::No).wait()?;
-        tree.extend(children.iter().map(|child| child_path(&parent, child)));
-        at += 1;
-    }
-    Ok(tree)
-}
 
 /// Calls `visit` for a znode and its descendants: first for all children of a znode, then for the subtree of each child in turn.
 /// Znodes that are deleted concurrently are skipped.
@@ -28,48 +12,50 @@ pub(super) fn visit(
     client: &Client,
     path: &str,
     watch: Watch,
-    mut visit: impl FnMut(&str) -> Result<(), CommandError>,
+    visit: impl FnMut(&str) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     client.get_data(path, watch).wait()?;
-    visit(path)?;
-    let mut left = vec![path.to_owned()];
-    while let Some(parent) = left.pop() {
-        let children = match client.get_children(&parent, watch).wait() {
-            Ok((children, _)) => children,
-            Err(error) if error.is(ErrorCode::NO_NODE) => continue,
-            Err(error) => return Err(error.into()),
-        };
-        let paths: Vec<_> = children.iter().map(|child| child_path(&parent, child)).collect();
-        paths.iter().try_for_each(|path| visit(path))?;
-        left.extend(paths.into_iter().rev());
+    match watch {
+        Watch::No => visit_each(TreeWalk::new(client, path, StatReader), visit),
+        Watch::OneShot => visit_each(TreeWalk::new(client, path, ChildWatcher), visit),
+    }
+}
+
+fn visit_each(
+    walk: TreeWalk<'_, impl ZnodeReader>,
+    mut visit: impl FnMut(&str) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    for walked in walk {
+        let WalkedZnode { path, znode } = walked.map_err(|error| error.cause)?;
+        match znode {
+            Err(error) if !error.is(ErrorCode::NO_AUTH) => return Err(error.into()),
+            // The visit may make the znode readable. If not, the walk fails when it lists the children.
+            _ => visit(&path)?,
+        }
     }
     Ok(())
 }
 
-/// Deletes znodes in the order of `paths`, `batch` of them in each multi. Returns whether all were deleted. No multi is sent after
-/// one has failed.
-pub(super) fn delete_all(client: &Client, paths: &[String], batch: usize) -> bool {
-    let mut in_flight = VecDeque::new();
-    let mut is_good = true;
-    for paths in paths.chunks(batch) {
-        if in_flight.len() >= MULTIS_MAX
-            && let Some(multi) = in_flight.pop_front()
-        {
-            is_good &= is_done(multi);
-        }
-        if !is_good {
-            break;
-        }
-        let deletes: Vec<_> = paths.iter().map(|path| Op::Delete { path, version: -1 }).collect();
-        in_flight.push_back(client.multi(&deletes));
+/// Leaves a watch on the children of each znode, even if it has none.
+struct ChildWatcher;
+
+impl ZnodeReader for ChildWatcher {
+    type Asked = Pending<(Vec<String>, Stat)>;
+    type Znode = Stat;
+
+    fn ask(&self, client: &Client, path: &str) -> Self::Asked {
+        client.get_children(path, Watch::OneShot)
     }
-    in_flight.into_iter().fold(is_good, |is_good, multi| is_done(multi) && is_good)
-}
 
-fn is_done(multi: zkd_client::Pending<()>) -> bool {
-    multi.wait().is_ok()
-}
+    fn wait(&mut self, client: &Client, path: &str, asked: Self::Asked) -> Result<Option<Stat>, ClientError> {
+        match client.wait_or_repeat(asked, || self.ask(client, path)) {
+            Ok((_, stat)) => Ok(Some(stat)),
+            Err(error) if error.is(ErrorCode::NO_NODE) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
 
-fn child_path(parent: &str, child: &str) -> String {
-    format!("{}/{child}", if parent == "/" { "" } else { parent })
+    fn stat(stat: &Stat) -> &Stat {
+        stat
+    }
 }

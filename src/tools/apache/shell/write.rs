@@ -1,14 +1,16 @@
 //! Commands that write: create, set, delete, deleteall, setAcl and reconfig (TO-15 to TO-23).
 
 use std::borrow::Cow;
+use std::collections::VecDeque;
 
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::{Engine, alphabet};
-use zkd_client::{ClientError, CreateMode, Watch};
+use zkd_client::tree::list_tree;
+use zkd_client::{Client, ClientError, CreateMode, Pending, Watch};
 use zkd_core::config::DynamicConfig;
 use zkd_core::database::tree::TTL_MAX_MS;
-use zkd_core::wire::proto::{Acl, ErrorCode, Perms};
-use zkd_io::terminal::print_error_line;
+use zkd_core::wire::proto::{Acl, ErrorCode, Perms, Stat};
+use zkd_io::terminal::{print_error_line, print_text};
 
 use super::command_error::{self, CommandError};
 use super::print::{self, print_line};
@@ -17,6 +19,8 @@ use crate::apache::commons_cli::ParsedCommand;
 
 /// The default of `-b`: the number of znodes that deleteall deletes in one multi.
 const BATCH: usize = 1000;
+/// How many requests of `setAcl -R` wait for their responses.
+const ACLS_IN_FLIGHT_MAX: usize = 1000;
 
 /// An ACL with all permissions for everybody.
 fn open_acl() -> Vec<Acl<'static>> {
@@ -163,15 +167,13 @@ pub(super) fn delete_all(shell: &mut Shell, command: &ParsedCommand) -> Result<(
         Some(Err(_)) => return Err(CommandError::text("-b argument must be an int value")),
     };
     let (path, client) = (command.word(1), shell.client()?);
-    let mut paths = tree::list(client, path)?;
-    paths.reverse();
+    let paths = list_tree(client, path)?;
     match batch {
         // Without batching, delete one znode at a time and stop at the first failure.
-        None => paths.iter().try_for_each(|path| client.delete(path, -1).wait())?,
-        Some(batch) if tree::delete_all(client, &paths, batch) => {}
-        Some(_) => print_error_line("Failed to delete some node(s) in the subtree!"),
+        None => Ok(paths.iter().rev().try_for_each(|path| client.delete(path, -1).wait())?),
+        Some(batch) => zkd_client::tree::delete_all(client, &paths, batch, || true)
+            .map_err(|_| CommandError::text("Failed to delete some node(s) in the subtree!")),
     }
-    Ok(())
 }
 
 /// setAcl.
@@ -179,22 +181,38 @@ pub(super) fn set_acl(shell: &mut Shell, command: &ParsedCommand) -> Result<(), 
     let acl = parse_acl(command.word(2));
     let (path, version, client) = (command.word(1), version(command)?, shell.client()?);
     if command.has("R") {
-        return tree::visit(client, path, Watch::No, |path| {
-            match client.set_acl(path, &acl, version).wait() {
-                // Without a line end, as in Apache's shell.
-                Err(ClientError::Code { code, path }) => {
-                    zkd_io::terminal::print_text(&command_error::message(code, path.as_deref()))
-                }
-                other => drop(other?),
-            }
-            Ok(())
-        });
+        return set_all_acls(client, path, &acl, version);
     }
     let stat = client.set_acl(path, &acl, version).wait()?;
     if command.has("s") {
         print_line(print::stat(&stat));
     }
     Ok(())
+}
+
+/// setAcl -R. As in Apache's shell, a refusal for one znode does not stop it.
+fn set_all_acls(client: &Client, root: &str, acl: &[Acl<'_>], version: i32) -> Result<(), CommandError> {
+    let mut has_failed = false;
+    let mut wait = |response: Pending<Stat>| match response.wait() {
+        Ok(_) => Ok(()),
+        Err(ClientError::Code { code, path }) => {
+            // A znode that was deleted meanwhile needs no ACL.
+            has_failed |= code != ErrorCode::NO_NODE;
+            // Without a line end, as in Apache's shell.
+            print_text(&command_error::message(code, path.as_deref()));
+            Ok(())
+        }
+        Err(other) => Err(CommandError::from(other)),
+    };
+    let mut in_flight = VecDeque::new();
+    let visited = tree::visit(client, root, Watch::No, |path| {
+        in_flight.push_back(client.set_acl(path, acl, version));
+        let surplus = in_flight.len().saturating_sub(ACLS_IN_FLIGHT_MAX);
+        in_flight.drain(..surplus).try_for_each(&mut wait)
+    });
+    in_flight.into_iter().try_for_each(wait)?;
+    visited?;
+    if has_failed { Err(CommandError::Reported) } else { Ok(()) }
 }
 
 /// reconfig.
