@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use unknown_command::TypedWord;
-use zkd_io::terminal::{INVOCATION_ERROR, exit_code, print_error_line};
+use zkd_io::terminal::{INVOCATION_ERROR, exit_code, print_error_line, unless_output_is_lost};
 use zkd_server::hidden_settings;
 use zkd_tools::apache::{container, script, script_names, shell};
 use zkd_tools::{
@@ -124,7 +124,7 @@ pub(crate) fn main() -> ExitCode {
     zkd_io::memory::address_space::divide_address_space();
     hidden_settings::hide_secrets_of_command_line();
     if let Some(code) = script_names::run_as_called() {
-        return code;
+        return unless_output_is_lost(code);
     }
     let parsed = parse();
     if let Some(text) = explain_unknown_command(&parsed) {
@@ -132,7 +132,7 @@ pub(crate) fn main() -> ExitCode {
         return ExitCode::from(INVOCATION_ERROR);
     }
     match parsed {
-        Ok(Cli { tool: Some(tool), .. }) => run_tool(tool),
+        Ok(Cli { tool: Some(tool), .. }) => unless_output_is_lost(run_tool(tool)),
         Ok(Cli { tool: None, serve }) => serve::run(&serve),
         Err(error) => {
             let help = !error.use_stderr();

@@ -3,14 +3,18 @@
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use parking_lot::Mutex;
 use tracing::Level;
 
 use super::interrupt;
 use super::journal::priority_prefix;
+use super::print::output_failure;
 use super::safe_text::SafeLines;
 
 /// The exit status for an invalid command line or configuration (CF-01).
 pub const INVOCATION_ERROR: u8 = 2;
+
+static LAST_ERROR: Mutex<Option<String>> = Mutex::new(None);
 
 /// The exit status for the outcome of a command. Reports its error.
 pub fn exit_code(outcome: anyhow::Result<ExitCode>) -> ExitCode {
@@ -20,8 +24,21 @@ pub fn exit_code(outcome: anyhow::Result<ExitCode>) -> ExitCode {
     })
 }
 
+/// Turns a success into a failure if the command's output could not be written, for example to a full disk.
+pub fn unless_output_is_lost(status: ExitCode) -> ExitCode {
+    let Some(error) = output_failure() else { return status };
+    report_error(&anyhow::anyhow!("cannot write to standard output: {error}"));
+    if status == ExitCode::SUCCESS { ExitCode::FAILURE } else { status }
+}
+
+/// The text that [`report_error`] has printed last, without the program's name.
+pub fn last_error() -> Option<String> {
+    LAST_ERROR.lock().clone()
+}
+
 /// Prints an error for the user. Standard error may be closed.
 pub fn report_error(error: &anyhow::Error) {
+    *LAST_ERROR.lock() = Some(format!("{error:#}"));
     let (text, priority) = (error_text(error), priority_prefix(Level::ERROR));
     let lines: String = text.split('\n').flat_map(|line| [priority, line, "\n"]).collect();
     let _closed = io::stderr().write_all(lines.as_bytes());

@@ -8,5 +8,5 @@ mod print;
 pub mod safe_text;
 pub mod signals;
 
-pub use exit::{INVOCATION_ERROR, exit_code, report_error};
-pub use print::{LineBuffer, print_error_line, print_screen, print_text};
+pub use exit::{INVOCATION_ERROR, exit_code, last_error, report_error, unless_output_is_lost};
+pub use print::{LineBuffer, has_printed, print_bytes, print_error_line, print_screen, print_text};

@@ -43,13 +43,12 @@ pub fn run_as_called() -> Option<ExitCode> {
         SERVER => server::run(&called, &called, args),
         INITIALIZE => initialize::run(&called, args),
         CLEANUP => cleanup::run(&called, args),
-        CLIENT => {
-            let mut args = args;
+        CLIENT => shell::run_as_script(&raw, |args| {
             // The user's flags come later, and take precedence.
             let mut flags = Vec::from_iter(container::client_login());
-            flags.extend(client_flags(&called, &mut args));
-            shell::run_as_script(&args, flags)
-        }
+            flags.extend(client_flags(&called, args));
+            flags
+        }),
         TXN_LOG => txn_log_toolkit(&args),
         SNAPSHOT => snapshot_formatter(&args),
         SNAPSHOT_COMPARER => snapshot_comparer(&args),

@@ -10,6 +10,8 @@ use zkd_io::java::login_files::{locate_login_files, system_properties};
 use zkd_io::terminal::print_error_line;
 use zkd_io::terminal::safe_text::Safe;
 
+use super::connect_args::variable;
+
 /// The environment variables with JVM flags for zkCli.sh. The second takes precedence.
 pub(crate) const FLAGS: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
 
@@ -40,8 +42,7 @@ pub(crate) fn client_properties(names: &[&str], variable: Variables<'_>) -> Vec<
 
 /// The file with a client's settings: the one on the command line, or else the one in the environment.
 pub(crate) fn configuration_file(option: Option<&Path>) -> Option<PathBuf> {
-    let variable = || env::var("ZKD_CLIENT_CONFIGURATION").ok().filter(|value| !value.trim().is_empty());
-    option.map(Path::to_owned).or_else(|| variable().map(PathBuf::from))
+    option.map(Path::to_owned).or_else(|| variable("ZKD_CLIENT_CONFIGURATION").map(PathBuf::from))
 }
 
 /// Reads a client's settings. Those in the file take precedence over the flags. Flags that are not ZooKeeper's only define

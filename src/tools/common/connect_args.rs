@@ -355,9 +355,10 @@ fn timeout(text: &str) -> anyhow::Result<Duration> {
     Ok(timeout)
 }
 
-/// An environment variable. An empty one counts as not set.
-fn variable(name: &str) -> Option<String> {
-    env::var(name).ok().filter(|value| !value.trim().is_empty())
+/// An environment variable. An empty one counts as not set. One that is not UTF-8 must fail where it is used: ignoring it would send
+/// the command to another server.
+pub(super) fn variable(name: &str) -> Option<String> {
+    env::var_os(name).map(|value| value.to_string_lossy().into_owned()).filter(|value| !value.trim().is_empty())
 }
 
 fn switch(name: &str) -> anyhow::Result<bool> {

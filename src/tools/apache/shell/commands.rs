@@ -54,6 +54,16 @@ fn one(words: &ParsedCommand) -> bool {
     words.words.len() >= 2
 }
 
+/// For a deletion: a further word may be the rest of a path that lacks its quotes.
+fn exactly_one(words: &ParsedCommand) -> bool {
+    words.words.len() == 2
+}
+
+/// Also accepts the deprecated `delete path version`.
+fn fits_delete(words: &ParsedCommand) -> bool {
+    exactly_one(words) || matches!(&*words.words, [_, _, version] if version.parse::<i32>().is_ok())
+}
+
 fn two(words: &ParsedCommand) -> bool {
     words.words.len() >= 3
 }
@@ -75,11 +85,11 @@ static COMMANDS: [ShellCommand; 23] = [
         one,
         write::create,
     ),
-    command("delete", "[-v version] path", &[value("v")], one, write::delete),
-    command("deleteall", "path [-b batch size]", &[value("b")], one, write::delete_all),
+    command("delete", "[-v version] path", &[value("v")], fits_delete, write::delete),
+    command("deleteall", "path [-b batch size]", &[value("b")], exactly_one, write::delete_all),
     ShellCommand {
         group: OptionGroup::AtMostOne,
-        ..command("delquota", "[-n|-b|-N|-B] path", &NO_LIMITS, one, quota::delete)
+        ..command("delquota", "[-n|-b|-N|-B] path", &NO_LIMITS, exactly_one, quota::delete)
     },
     command("get", "[-s] [-w] [-b] [-x] path", &[flag("s"), flag("w"), flag("b"), flag("x")], one, read::get),
     command("getAcl", "[-s] path", &[flag("s")], one, read::get_acl),
@@ -127,6 +137,11 @@ fn fits_add_watch(words: &ParsedCommand) -> bool {
 /// Whether a command has this name.
 pub(super) fn is_known(name: &str) -> bool {
     OWN.iter().any(|(own, _)| *own == name) || COMMANDS.iter().any(|command| command.name == name)
+}
+
+/// Whether a command has failed if there is no session.
+pub(super) fn needs_session(name: &str) -> bool {
+    name != "close" && COMMANDS.iter().any(|command| command.name == name)
 }
 
 /// The names of all commands, in order.

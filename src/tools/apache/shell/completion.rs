@@ -82,16 +82,22 @@ fn last_word(line: &str) -> TypedWord<'_> {
         let Some(length) = length else {
             return TypedWord { start: at, quote, text: &rest[quote.map_or(0, char::len_utf8)..], is_first };
         };
+        if quote.is_some() && length == rest.len() {
+            // An earlier Tab may have closed the quote, and this one goes on to the children.
+            return TypedWord { start: at, quote, text: &rest[1..length - 1], is_first };
+        }
         at += length;
         is_first = false;
     }
 }
 
 /// The text to insert for a path. It is quoted if the user typed a quote or the path contains spaces, and has no control
-/// characters.
-fn typed_form(path: &str, quote: Option<char>) -> String {
-    let path = path.split(is_harmful).next().unwrap_or_default();
+/// characters. The quote is closed only after a whole path that is the only candidate.
+fn typed_form(whole: &str, quote: Option<char>, is_only: bool) -> String {
+    let path = whole.split(is_harmful).next().unwrap_or_default();
+    let is_complete = is_only && path == whole && !path.ends_with('/');
     match quote.or_else(|| path.contains(char::is_whitespace).then_some('"')) {
+        Some(quote) if is_complete => format!("{quote}{path}{quote}"),
         Some(quote) => format!("{quote}{path}"),
         None => path.to_owned(),
     }
@@ -111,11 +117,13 @@ impl Completer for ShellCompleter {
         if !typed.starts_with('/') {
             return Ok((word.start, Vec::new()));
         }
+        let paths = self.paths(typed);
+        let is_only = paths.len() == 1;
         let pair = |(path, name): (String, String)| Pair {
             display: Safe(&name).to_string(),
-            replacement: typed_form(&path, word.quote),
+            replacement: typed_form(&path, word.quote, is_only),
         };
-        Ok((word.start, self.paths(typed).into_iter().map(pair).collect()))
+        Ok((word.start, paths.into_iter().map(pair).collect()))
     }
 }
 
@@ -141,7 +149,8 @@ mod tests {
             ("ls -s /a'b", word(6, None, "/a'b", false)),
             ("get '/a b", word(4, Some('\''), "/a b", false)),
             ("set \"/a b\" /é", word(11, None, "/é", false)),
-            ("set \"/a b\"", word(10, None, "", false)),
+            ("set \"/a b\"", word(4, Some('"'), "/a b", false)),
+            ("set \"/a b\" ", word(11, None, "", false)),
         ] {
             assert_eq!(last_word(line), expected, "{line:?}");
         }
@@ -149,8 +158,9 @@ mod tests {
 
     #[test]
     fn completed_paths_have_quotes_and_no_control_characters() {
-        assert_eq!((typed_form("/a b", None), typed_form("/a", Some('\''))), ("\"/a b".to_owned(), "'/a".to_owned()));
-        assert_eq!(typed_form("/a\u{1b}[2J", None), "/a");
+        assert_eq!([typed_form("/a b", None, false), typed_form("/a", Some('\''), false)], ["\"/a b", "'/a"]);
+        assert_eq!([typed_form("/a b", None, true), typed_form("/a b/", None, true)], ["\"/a b\"", "\"/a b/"]);
+        assert_eq!(typed_form("/a\u{1b}[2J", None, true), "/a");
     }
 
     #[test]

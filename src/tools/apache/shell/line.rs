@@ -1,37 +1,35 @@
-//! Splits a line into words, exactly as Apache's shell does (TO-10): blanks separate words, and quotes keep them together.
+//! Splits a line into words, as Apache's shell does (TO-10): blanks separate words, and quotes keep them together.
 
-/// Splits a line. A quote in the middle of a word is an ordinary character. A quote that is never closed is skipped.
-pub(super) fn split(line: &str) -> Vec<String> {
+use super::command_error::CommandError;
+
+/// Splits a line. A quote in the middle of a word is an ordinary character.
+///
+/// # Errors
+/// If a quote is never closed. Apache's shell skips it, and so takes the first part of a path for the whole.
+pub(super) fn split(line: &str) -> Result<Vec<String>, CommandError> {
     let chars: Vec<char> = line.chars().collect();
-    let mut words = Vec::new();
-    let mut at = 0;
-    while at < chars.len() {
-        match word_at(&chars, at) {
-            Some((word, end)) => {
-                words.push(word);
-                at = end;
-            }
-            None => at += 1,
-        }
+    let mut at = skip(&chars, 0, blank);
+    if at == chars.len() {
+        // In Apache's shell, the last character of a blank line is a word.
+        return Ok(chars.last().map(char::to_string).into_iter().collect());
     }
-    words
-}
-
-/// The next word at `at` or after the blanks there, and the position of the rest.
-fn word_at(chars: &[char], at: usize) -> Option<(String, usize)> {
-    let begin = skip(chars, at, blank);
-    // If no word can begin after all of the blanks, the last blank becomes the first character of a word.
-    (at..=begin).rev().find_map(|start| {
-        let first = *chars.get(start)?;
+    let mut words = Vec::new();
+    while let Some(&first) = chars.get(at) {
         let (word, end) = if first == '"' || first == '\'' {
-            let length = chars[start + 1..].iter().position(|c| *c == first)?;
-            (&chars[start + 1..start + 1 + length], start + length + 2)
+            let close = skip(&chars, at + 1, |c| c != first);
+            if close == chars.len() {
+                let column = at + 1;
+                return Err(CommandError::Text(format!("The quote {first} in column {column} is not closed")));
+            }
+            (&chars[at + 1..close], close + 1)
         } else {
-            let end = skip(chars, start + 1, |c| !blank(c));
-            (&chars[start..end], end)
+            let end = skip(&chars, at, |c| !blank(c));
+            (&chars[at..end], end)
         };
-        Some((word.iter().collect(), skip(chars, end, blank)))
-    })
+        words.push(word.iter().collect());
+        at = skip(&chars, end, blank);
+    }
+    Ok(words)
 }
 
 fn skip(chars: &[char], from: usize, what: impl Fn(char) -> bool) -> usize {
@@ -54,15 +52,19 @@ mod tests {
             ("set /a 'x y' \"\"", vec!["set", "/a", "x y", ""]),
             ("set /a 'x \" y'\"z\"q", vec!["set", "/a", "x \" y", "z", "q"]),
             ("a'b c'd", vec!["a'b", "c'd"]),
-            ("get \"/a", vec!["get", "/a"]),
-            ("ls '", vec!["ls"]),
             (" ", vec![" "]),
-            ("  \"abc d", vec![" \"abc", "d"]),
-            ("\"", vec![]),
             ("", vec![]),
             ("\u{e9} '\u{1f600} x'", vec!["\u{e9}", "\u{1f600} x"]),
         ] {
-            assert_eq!(split(line), words, "{line:?}");
+            assert_eq!(split(line).expect(line), words, "{line:?}");
+        }
+    }
+
+    #[test]
+    fn an_open_quote_is_refused() {
+        for (line, column) in [("deleteall \"/jobs o", 11), ("ls '", 4), ("  \"abc d", 3), ("set '/a' 'b\"", 10)] {
+            let error = split(line).expect_err(line).to_string();
+            assert!(error.ends_with(&format!("in column {column} is not closed")), "{line}: {error}");
         }
     }
 }

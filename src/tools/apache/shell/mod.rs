@@ -1,8 +1,8 @@
 //! `zkd cli`, also under the name zkCli.sh: does what Apache's command line client does (TO-10 to TO-25).
 //!
 //! It runs one command from its arguments, or one per line of standard input. Programs parse the output, so the text, the choice
-//! between standard output and standard error, and the exit status match Apache's. There are two differences: a malformed number
-//! fails only the command, not the whole shell; and on a terminal, `zkd cli COMMAND` does not report that it connects.
+//! between standard output and standard error, and the exit status match Apache's. docs/reference/compatibility.md lists the
+//! differences.
 
 #![allow(rustdoc::broken_intra_doc_links, reason = "the help text has brackets")]
 
@@ -31,7 +31,7 @@ use command_error::CommandError;
 pub use commands::names as command_names;
 use editor::{CommandEditor, UserInput};
 use print::{EventPrinter, print_line};
-use settings::ShellOptions;
+use settings::{CalledAs, ShellOptions};
 use zkd_client::{Client, EventKind, KeeperState, SessionState, WatchedEvent};
 use zkd_io::terminal::{print_error_line, print_text};
 
@@ -88,22 +88,39 @@ enum Next {
 const FIRST_PROMPT_WAIT: Duration = Duration::from_millis(500);
 /// How many earlier commands `history` prints.
 const HISTORY: usize = 10;
+const NOT_UTF8: &str = "is not UTF-8; convert it with iconv, or store any bytes with `zkd put`";
 
 /// Runs `zkd cli`.
 pub fn run(words: &[OsString]) -> ExitCode {
-    let words: Vec<_> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    let style = if io::stdout().is_terminal() { OutputStyle::Brief } else { OutputStyle::Apache };
-    run_shell(&words, flags_of_environment(), style)
+    match as_text(words) {
+        Ok(words) => run_shell(&words, flags_of_environment(), CalledAs::ZkdCli),
+        Err(error) => refuse(&error),
+    }
 }
 
-/// Runs zkCli.sh. `flags` are the system properties from its JVM flags.
-pub(crate) fn run_as_script(words: &[String], flags: Vec<(String, String)>) -> ExitCode {
-    run_shell(words, flags, OutputStyle::Apache)
+/// Runs zkCli.sh. `take_flags` removes the script's own arguments, and returns the system properties from its JVM flags.
+pub(crate) fn run_as_script(
+    words: &[OsString],
+    take_flags: impl FnOnce(&mut Vec<String>) -> Vec<(String, String)>,
+) -> ExitCode {
+    match as_text(words) {
+        Ok(mut words) => {
+            let flags = take_flags(&mut words);
+            run_shell(&words, flags, CalledAs::ApachesScript)
+        }
+        Err(error) => refuse(&error),
+    }
 }
 
-/// Runs the command in `words` in this style, or else those on standard input.
-fn run_shell(words: &[String], flags: Vec<(String, String)>, command_style: OutputStyle) -> ExitCode {
-    let (settings, command) = match settings::parse(words, flags) {
+fn as_text(words: &[OsString]) -> Result<Vec<String>, CommandError> {
+    let text = |word: &OsString| word.to_str().map(str::to_owned);
+    let words: Option<_> = words.iter().map(text).collect();
+    words.ok_or_else(|| CommandError::Configuration(format!("zkd: an argument {NOT_UTF8}")))
+}
+
+/// Runs the command in `words`, or else those on standard input.
+fn run_shell(words: &[String], flags: Vec<(String, String)>, called_as: CalledAs) -> ExitCode {
+    let (settings, command) = match settings::parse(words, flags, called_as) {
         Ok(parsed) => parsed,
         Err(error) => return refuse(&error),
     };
@@ -112,7 +129,8 @@ fn run_shell(words: &[String], flags: Vec<(String, String)>, command_style: Outp
         return ExitCode::SUCCESS;
     }
     // Programs drive the interactive shell through a terminal too, and wait for the event of its connection.
-    let style = if command.is_empty() { OutputStyle::Apache } else { command_style };
+    let is_for_person = called_as == CalledAs::ZkdCli && !command.is_empty() && io::stdout().is_terminal();
+    let style = if is_for_person { OutputStyle::Brief } else { OutputStyle::Apache };
     if !settings.quiet && style == OutputStyle::Apache {
         print_line(format!("Connecting to {}", settings.server));
     }
@@ -225,11 +243,19 @@ impl Shell {
             }
             line.clear();
             match input.read_until(b'\n', &mut line) {
-                Ok(0) | Err(_) => return,
+                Ok(0) => return,
                 Ok(_) => {}
+                Err(error) => {
+                    self.fail(&CommandError::Text(format!("zkd: cannot read standard input: {error}")));
+                    return;
+                }
             }
-            let text = String::from_utf8_lossy(&line);
-            let text = text.trim_end_matches(['\r', '\n']);
+            let Ok(text) = str::from_utf8(&line) else {
+                // Later commands may depend on this one, and their success would hide its failure.
+                self.fail(&CommandError::Text(format!("zkd: stopping at a line that {NOT_UTF8}")));
+                return self.close();
+            };
+            let text = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
             if !text.is_empty() && self.execute(text) == Next::Quit {
                 return;
             }
@@ -275,7 +301,10 @@ impl Shell {
     /// Runs one line of standard input.
     fn execute(&mut self, text: &str) -> Next {
         self.history.insert(self.count, text.to_owned());
-        let next = self.process(&line::split(text));
+        let next = match line::split(text) {
+            Ok(words) => self.process(&words),
+            Err(error) => self.fail(&error),
+        };
         self.count += 1;
         next
     }
@@ -325,6 +354,9 @@ impl Shell {
         }
         if !self.client.as_ref().is_some_and(|client| client.state().is_alive()) {
             print_line("Not connected");
+            if commands::needs_session(name) {
+                return Err(CommandError::Reported);
+            }
             self.explain_failure();
             return Ok(next);
         }
@@ -338,7 +370,7 @@ impl Shell {
         let Some(text) = earlier.and_then(|index| self.history.get(&index)).cloned() else {
             return Err(CommandError::text("Command index out of range"));
         };
-        let words = line::split(&text);
+        let words = line::split(&text)?;
         if words.first().is_some_and(|name| name == "redo") {
             return Err(CommandError::text("No redoing redos"));
         }

@@ -5,7 +5,7 @@ use base64::prelude::BASE64_STANDARD;
 use zkd_client::Watch;
 use zkd_core::config::DynamicConfig;
 use zkd_core::wire::proto::ErrorCode;
-use zkd_io::terminal::LineBuffer;
+use zkd_io::terminal::{LineBuffer, print_bytes};
 
 use super::command_error::CommandError;
 use super::print::{self, print_line};
@@ -40,11 +40,11 @@ pub(super) fn ls(shell: &mut Shell, command: &ParsedCommand) -> Result<(), Comma
 pub(super) fn get(shell: &mut Shell, command: &ParsedCommand) -> Result<(), CommandError> {
     let (data, stat) = shell.client()?.get_data(command.word(1), watch(command)).wait()?;
     let data = data.unwrap_or_else(|| b"null".to_vec());
-    print_line(match (command.has("x"), command.has("b")) {
-        (true, _) => print::hex_dump(&data),
-        (false, true) => BASE64_STANDARD.encode(&data),
-        (false, false) => String::from_utf8_lossy(&data).into_owned(),
-    });
+    match (command.has("x"), command.has("b")) {
+        (true, _) => print_line(print::hex_dump(&data)),
+        (false, true) => print_line(BASE64_STANDARD.encode(&data)),
+        (false, false) => print_bytes(&[&data[..], b"\n"].concat()),
+    }
     if command.has("s") {
         print_line(print::stat(&stat));
     }

@@ -28,7 +28,10 @@ pub(super) fn who_am_i(shell: &mut Shell, _: &ParsedCommand) -> Result<(), Comma
 pub(super) fn sync(shell: &mut Shell, command: &ParsedCommand) -> Result<(), CommandError> {
     match shell.client()?.sync(command.word(1)).wait() {
         Ok(()) => print_line("Sync is OK"),
-        Err(ClientError::Code { code: ErrorCode(code), .. }) => print_line(format!("Sync has failed. rc={code}")),
+        Err(ClientError::Code { code: ErrorCode(code), .. }) => {
+            print_line(format!("Sync has failed. rc={code}"));
+            return Err(CommandError::Reported);
+        }
         Err(other) => return Err(other.into()),
     }
     Ok(())

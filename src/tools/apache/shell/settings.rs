@@ -25,14 +25,26 @@ pub(super) struct ShellOptions {
     client: ClientConfig,
 }
 
-/// Separates the options of the shell from the command, which begins with the first word without a dash. Unknown options are
-/// ignored, as in Apache's shell. `flags` are the properties for its JVM.
+/// The name by which the shell was called.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CalledAs {
+    ZkdCli,
+    /// Scripts that were written for Apache may pass options that it ignores.
+    ApachesScript,
+}
+
+const OPTIONS: &str = "-server, -timeout, -r, -waitforconnection, -client-configuration and -quiet";
+
+/// Separates the options of the shell from the command, which begins with the first word without a dash. `flags` are the
+/// properties for its JVM.
 ///
 /// # Errors
-/// When the argument of an option is invalid, or a setting of the client.
+/// When the argument of an option is invalid, or a setting of the client. `zkd cli` also refuses an unknown or incomplete option,
+/// which may have been meant to name another server.
 pub(super) fn parse(
     words: &[String],
     flags: Vec<(String, String)>,
+    called_as: CalledAs,
 ) -> Result<(ShellOptions, Vec<String>), CommandError> {
     let mut settings = ShellOptions {
         server: format!("localhost:{DEFAULT_PORT}"),
@@ -49,7 +61,11 @@ pub(super) fn parse(
         match word.as_str() {
             "-server" | "--server" | "-timeout" | "-client-configuration" => {
                 let Some(value) = words.next() else {
-                    print_error_line(format!("Error: no argument found for option {word}"));
+                    let text = format!("Error: no argument found for option {word}");
+                    if called_as == CalledAs::ZkdCli {
+                        return Err(CommandError::Configuration(text));
+                    }
+                    print_error_line(text);
                     break;
                 };
                 match word.as_str() {
@@ -65,7 +81,15 @@ pub(super) fn parse(
             "-r" => settings.read_only = true,
             "-waitforconnection" => settings.wait = true,
             "-h" | "-help" | "--help" => settings.help = true,
-            option if option.starts_with('-') => {}
+            option if option.starts_with('-') => {
+                // A value may be a password.
+                let name = option.split_once('=').map_or_else(|| option.to_owned(), |(name, _)| format!("{name}=…"));
+                let text = format!("the shell has no option {name}; it has {OPTIONS}");
+                if called_as == CalledAs::ZkdCli {
+                    return Err(CommandError::Configuration(format!("zkd: {text}")));
+                }
+                print_error_line(format!("zkd: warning: {text}"));
+            }
             _ => {
                 command = std::iter::once(word).chain(words).cloned().collect();
                 break;
@@ -116,6 +140,10 @@ impl ShellOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse(words: &[String], flags: Vec<(String, String)>) -> Result<(ShellOptions, Vec<String>), CommandError> {
+        super::parse(words, flags, CalledAs::ApachesScript)
+    }
 
     fn parsed(line: &str) -> (ShellOptions, Vec<String>) {
         let words: Vec<_> = line.split_whitespace().map(str::to_owned).collect();
