@@ -1,6 +1,8 @@
 //! The command line: the server by default, tools as subcommands. This module only parses and dispatches.
 
 mod backup_location;
+#[cfg(test)]
+mod contract_tests;
 mod help;
 mod manual;
 #[cfg(test)]
@@ -11,11 +13,12 @@ mod unknown_command;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use unknown_command::TypedWord;
 use zkd_io::terminal::{INVOCATION_ERROR, exit_code, print_error_line, unless_output_is_lost};
 use zkd_server::hidden_settings;
 use zkd_tools::apache::{container, script, script_names, shell};
+use zkd_tools::common::contract::{conclude, print_json_error, wants_json};
 use zkd_tools::{
     access, app, backup, bench, cert, config, console, init, leader, log, member, migrate, probe, rebalance, recover,
     reload, restore, session, snapshot, status, top, trace, transfer,
@@ -126,26 +129,48 @@ pub(crate) fn main() -> ExitCode {
     if let Some(code) = script_names::run_as_called() {
         return unless_output_is_lost(code);
     }
-    let parsed = parse();
+    let mut zkd = help::with_layout(Cli::command());
+    let matches = zkd.try_get_matches_from_mut(hidden_settings::command_line());
+    let prints_json = matches.as_ref().map_or_else(|_| asks_for_json(), prints_json);
+    let parsed = matches.and_then(|matches| Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut zkd)));
+    let refuse = |text: &str| {
+        if prints_json {
+            print_json_error(text);
+        }
+        ExitCode::from(INVOCATION_ERROR)
+    };
     if let Some(text) = explain_unknown_command(&parsed) {
         print_error_line(format!("zkd: {text}"));
-        return ExitCode::from(INVOCATION_ERROR);
+        return refuse(&text);
     }
     match parsed {
-        Ok(Cli { tool: Some(tool), .. }) => unless_output_is_lost(run_tool(tool)),
+        Ok(Cli { tool: Some(tool), .. }) => conclude(run_tool(tool), prints_json),
         Ok(Cli { tool: None, serve }) => serve::run(&serve),
         Err(error) => {
-            let help = !error.use_stderr();
             let _closed = error.print();
-            ExitCode::from(if help { 0 } else { INVOCATION_ERROR })
+            if !error.use_stderr() {
+                return ExitCode::SUCCESS;
+            }
+            // The usage follows after an empty line.
+            refuse(error.to_string().trim_start_matches("error: ").split("\n\n").next().unwrap_or_default())
         }
     }
 }
 
-fn parse() -> Result<Cli, clap::Error> {
-    let mut zkd = help::with_layout(Cli::command());
-    let mut matches = zkd.try_get_matches_from_mut(hidden_settings::command_line())?;
-    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut zkd))
+/// Whether the command prints JSON to standard output. An export has its data there, and its JSON on standard error.
+fn prints_json(matches: &ArgMatches) -> bool {
+    match matches.subcommand() {
+        Some(("export", _)) => false,
+        Some((_, below)) => prints_json(below),
+        None => matches!(matches.try_get_one("json"), Ok(Some(has_option)) if wants_json(*has_option).unwrap_or(false)),
+    }
+}
+
+/// The same for a command line that cannot be parsed.
+fn asks_for_json() -> bool {
+    let words: Vec<_> = hidden_settings::command_line().skip(1).collect();
+    let has_option = words.iter().any(|word| word == "--json");
+    words.first().is_some_and(|first| first != "export") && wants_json(has_option).unwrap_or(false)
 }
 
 /// The error message if the command line has a word that is neither a command nor an argument for a server or a backup.

@@ -10,7 +10,8 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use zkd_client::admin_api::overview::server_names;
 use zkd_client::admin_api::{
-    Action, AdoptProtections, GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, UnsetSetting,
+    Action, AdoptProtections, GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, SettingsChanged,
+    UnsetSetting,
 };
 use zkd_core::config::{HIDDEN, Key, KeyDefault, SharedSettings, ValueContext, key_value};
 use zkd_io::disk::replace_file;
@@ -18,6 +19,7 @@ use zkd_io::terminal::safe_text::{Safe, json_document};
 use zkd_io::terminal::{print_error_line, print_text};
 
 use crate::common::connect_args::ConnectArgs;
+use crate::common::contract::Outcome;
 use crate::common::deployment::{SUPER_AUTH, new_super_login, update_directory};
 use crate::common::remote::{any_member, value_context};
 use crate::common::table::align;
@@ -158,8 +160,8 @@ fn adopt(request: &AdoptProtections, member: Option<i64>, connect: &ConnectArgs)
         lines.extend(result.message.lines().map(|line| format!("{server}{line}")));
     }
     let changed = results.iter().any(|(_, result)| result.changed);
-    let success = remote.finish(&serde_json::json!({ "message": lines.join("\n"), "changed": changed }))?;
-    Ok(if is_complete { success } else { ExitCode::FAILURE })
+    let outcome = Outcome::new(changed, lines.join("\n"));
+    remote.report(if is_complete { outcome } else { outcome.failing(1, "not every member could be asked") })
 }
 
 /// A value after the key may be a secret, so the error does not show it.
@@ -168,14 +170,14 @@ fn bare_key(text: &str) -> anyhow::Result<&str> {
     Ok(SharedSettings::key(text))
 }
 
-fn send<A: Action>(
+fn send<A: Action<Response = SettingsChanged>>(
     connect: &ConnectArgs,
     request: impl FnOnce(ValueContext) -> anyhow::Result<A>,
 ) -> anyhow::Result<ExitCode> {
     let remote = connect.open()?;
     let overview = remote.overview()?;
     let member = any_member(&overview, None)?;
-    remote.finish(&remote.act(member, &request(value_context(member))?)?.1)
+    remote.report(remote.change_settings(member, &request(value_context(member))?)?)
 }
 
 fn change_password(from: Option<&PathBuf>, force: bool, change: &SettingsChangeArgs) -> anyhow::Result<ExitCode> {
@@ -188,10 +190,11 @@ fn change_password(from: Option<&PathBuf>, force: bool, change: &SettingsChangeA
     };
     let remote = change.connect.open()?;
     let overview = remote.overview()?;
-    let set = |dry_run| remote.act(any_member(&overview, None)?, &SetPassword { login: login.clone(), force, dry_run });
-    let (_, checked) = set(true)?;
+    let member = any_member(&overview, None)?;
+    let set = |dry_run| remote.change_settings(member, &SetPassword { login: login.clone(), force, dry_run });
+    let checked = set(true)?;
     if change.dry_run {
-        return remote.finish(&checked);
+        return remote.report(checked);
     }
     // The change may take effect although its response is lost, so the password is saved first.
     let line = format!("digest:{login}\n");
@@ -200,15 +203,15 @@ fn change_password(from: Option<&PathBuf>, force: bool, change: &SettingsChangeA
         if from.is_none() {
             print_error_line(format!("The new login is {}", line.trim_end()));
         }
-        return remote.finish(&set(false)?.1);
+        return remote.report(set(false)?);
     };
     let new = file.with_extension("auth.new");
     replace_file(&new, &file, line.as_bytes()).with_context(|| format!("write {}", new.display()))?;
-    let (_, json) = set(false).with_context(|| format!("the password in {} may not be in force", new.display()))?;
+    let outcome = set(false).with_context(|| format!("the password in {} may not be in force", new.display()))?;
     fs::rename(&new, &file).with_context(|| format!("the new password is in force; rename {}", new.display()))?;
     update_directory(&file);
     print_error_line(format!("The new login is in {}.", file.display()));
-    remote.finish(&json)
+    remote.report(outcome)
 }
 
 /// A value, and the members that have it from the same origin.

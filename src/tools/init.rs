@@ -8,14 +8,21 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use serde_json::json;
+use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 use zkd_core::database::auth::digest_id;
 use zkd_core::shell_word::quoted;
-use zkd_io::terminal::print_text;
 
-use crate::common::deployment::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, default_ca_lifetime, lifetime};
-use crate::common::deployment::inventory::{CA_DIRECTORY, CLIENTS_DIRECTORY, ClientRecord, FORMAT, Inventory, PortSet};
+use crate::common::contract::{ChangeArgs, Outcome};
+use crate::common::deployment::directory::{
+    DEFAULT_DIRECTORY, EnsembleDirectory, default_ca_lifetime, lifetime, read_inventory,
+};
+use crate::common::deployment::inventory::{
+    CA_DIRECTORY, CLIENTS_DIRECTORY, ClientRecord, FORMAT, Inventory, PortSet, ServerRecord,
+};
 use crate::common::deployment::names::{ServerRequest, THIS_MACHINE, join, machine};
+use crate::common::deployment::outcome::Holders;
 use crate::common::deployment::staging::{INCOMPLETE, StagedFiles, create_directories};
 use crate::common::deployment::steps::{OperatorSteps, show_expiry, use_client};
 use crate::common::deployment::templates::CLIENT_CFG;
@@ -30,7 +37,7 @@ const SERVERS_MAX: usize = 255;
 #[command(after_help = "\
     Each server gets a directory with zoo.cfg, myid and its certificates. Clients, members and the admin server use mutual TLS. \
     clients/admin/client.cfg connects zkd's commands and Apache's Java client as the superuser. The keys of the CAs are in ca, \
-    and go to no server. Nothing is overwritten.\n\n\
+    and go to no server. Nothing is overwritten: a second run with the same arguments changes nothing, and one with others is refused.\n\n\
     Examples:\n  \
     zkd init zk1 zk2 zk3\n  \
     zkd init --local 3\n  \
@@ -51,7 +58,7 @@ pub struct InitArgs {
     /// Also accept clients in plain text, without a certificate. Members and the admin server still use TLS.
     #[arg(long)]
     plain_clients: bool,
-    /// The directory to write. It must be new or empty.
+    /// The directory to write. It must be new or empty, unless the same command has written it.
     #[arg(long, short, visible_alias = "dir", value_name = "DIR", default_value = DEFAULT_DIRECTORY)]
     output: PathBuf,
     /// Where a server's files will be on its host.
@@ -90,12 +97,18 @@ pub struct InitArgs {
     /// Add or replace a setting in every zoo.cfg; may be repeated.
     #[arg(long = "setting", value_name = "KEY=VALUE", value_parser = templates::setting)]
     settings: Vec<(String, String)>,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 pub fn run(args: &InitArgs) -> anyhow::Result<ExitCode> {
+    let format = args.change.format()?;
     let root = names::local_directory(&args.output)?;
     let login = new_super_login()?;
     let inventory = plan(args, &root, digest_id(login.as_bytes()))?;
+    if let Ok(existing) = read_inventory(&root) {
+        return repeat(&existing, &inventory, &root)?.print(format);
+    }
 
     let path = Path::new(&root);
     let missing: Vec<_> = path.ancestors().take_while(|directory| directory.symlink_metadata().is_err()).collect();
@@ -104,8 +117,33 @@ pub fn run(args: &InitArgs) -> anyhow::Result<ExitCode> {
         // This removes only empty directories.
         missing.into_iter().for_each(|directory| drop(fs::remove_dir(directory)));
     }
-    print_text(&report(&written?, &root));
-    Ok(ExitCode::SUCCESS)
+    written?.print(format)
+}
+
+/// The outcome for a directory that `zkd init` has written already. Members and clients may have been added to it since.
+fn repeat(existing: &Inventory, planned: &Inventory, root: &str) -> anyhow::Result<Outcome> {
+    ensure!(
+        existing.request == planned.request || planned.request == Some(request_hash(existing, None)),
+        "{root} already exists, and describes an ensemble with other hosts or options; change that one with `zkd cert`, or \
+         choose another directory with --output"
+    );
+    Ok(holders(existing).unchanged(existing, root, format!("{root} already describes this ensemble.")))
+}
+
+/// Identifies what was asked for. It leaves out all that is random.
+fn request_hash(inventory: &Inventory, ca_valid_for: Option<i64>) -> String {
+    let Inventory { plain_clients, valid_for, alt_names, ports, .. } = inventory;
+    let settings: Vec<_> = inventory.settings.iter().skip(templates::SAFEGUARDS).collect();
+    let server = |server: &ServerRecord| {
+        json!([server.entry(server.observer), server.ports, server.names, server.install_dir, server.data_dir])
+    };
+    let servers: Vec<_> = inventory.servers.iter().map(server).collect();
+    let request = json!([plain_clients, valid_for, ca_valid_for, alt_names, ports, settings, servers]);
+    hex::encode(Sha256::digest(request.to_string()))
+}
+
+fn holders(inventory: &Inventory) -> Holders {
+    Holders { ids: inventory.servers.iter().map(|server| server.id).collect(), clients: vec![ADMIN.to_owned()] }
 }
 
 /// Decides everything about the servers, before anything is written.
@@ -129,6 +167,7 @@ fn plan(args: &InitArgs, root: &str, super_digest: String) -> anyhow::Result<Inv
     };
     let mut inventory = Inventory {
         format: FORMAT,
+        request: None,
         plain_clients: args.plain_clients,
         only_machine: is_one_machine.then(|| first.to_owned()),
         install_dir: directory("--install-dir", &args.install_dir)?,
@@ -150,25 +189,32 @@ fn plan(args: &InitArgs, root: &str, super_digest: String) -> anyhow::Result<Inv
     inventory.settings = [templates::safeguards(&inventory)?, inventory.settings].concat();
     let ids = inventory.add_servers(&requests, root)?;
     inventory.alt_names = inventory.add_alt_names(&args.alt_names, &ids)?;
+    inventory.request = Some(request_hash(&inventory, args.ca_valid_for));
     Ok(inventory)
 }
 
-fn write(args: &InitArgs, root: &str, inventory: Inventory, login: &str) -> anyhow::Result<Inventory> {
+fn write(args: &InitArgs, root: &str, inventory: Inventory, login: &str) -> anyhow::Result<Outcome> {
     let path = Path::new(root);
     let taken = || format!("{root} already exists and is not an empty directory; choose another one with --output");
     ensure!(path.is_dir() || path.symlink_metadata().is_err(), taken());
-    create_directories(path).with_context(|| format!("create {root}"))?;
-    let mut files = StagedFiles::lock(path)?;
-    let mut entries = fs::read_dir(path).with_context(|| format!("read {root}"))?;
-    let is_ignored = |entry: fs::DirEntry| [INCOMPLETE, "lost+found"].iter().any(|name| entry.file_name() == *name);
-    ensure!(entries.all(|entry| entry.is_ok_and(is_ignored)), taken());
+    let mut files = if args.change.dry_run {
+        StagedFiles::for_dry_run(path)
+    } else {
+        create_directories(path).with_context(|| format!("create {root}"))?;
+        StagedFiles::lock(path)?
+    };
+    if path.is_dir() {
+        let mut entries = fs::read_dir(path).with_context(|| format!("read {root}"))?;
+        let is_ignored = |entry: fs::DirEntry| [INCOMPLETE, "lost+found"].iter().any(|name| entry.file_name() == *name);
+        ensure!(entries.all(|entry| entry.is_ok_and(is_ignored)), taken());
+    }
     files.new_directory(CA_DIRECTORY)?;
 
-    let ids: Vec<_> = inventory.servers.iter().map(|server| server.id).collect();
+    let holders = holders(&inventory);
     let ca_valid_for = args.ca_valid_for.unwrap_or_else(|| default_ca_lifetime(args.valid_for));
     let mut ensemble = EnsembleDirectory::create(root.to_owned(), files, inventory, ca_valid_for)?;
     ensemble.notes = risks(&ensemble.inventory);
-    ensemble.write_servers(&ids)?;
+    ensemble.write_servers(&holders.ids)?;
     let admin = join(CLIENTS_DIRECTORY, ADMIN);
     ensemble.add_client(ClientRecord {
         name: ADMIN.to_owned(),
@@ -177,7 +223,7 @@ fn write(args: &InitArgs, root: &str, inventory: Inventory, login: &str) -> anyh
         ..ClientRecord::default()
     })?;
     ensemble.files.secret(&admin, SUPER_AUTH, Zeroizing::new(["digest:", login, "\n"].concat()));
-    ensemble.commit()
+    holders.commit(ensemble, args.change.dry_run, |inventory| Ok(report(inventory, root)))
 }
 
 /// What makes this ensemble less available than the user may expect.

@@ -7,6 +7,7 @@ use zkd_client::admin_api::MoveLeader;
 use zkd_core::wire::ids::Sid;
 
 use crate::common::connect_args::ConnectArgs;
+use crate::common::contract::Outcome;
 use crate::common::remote::any_member;
 
 #[derive(Debug, Args)]
@@ -50,5 +51,6 @@ pub fn run(args: &LeaderArgs) -> anyhow::Result<ExitCode> {
     let remote = args.connect.open()?;
     let overview = remote.overview()?;
     let request = MoveLeader { to: args.id.map(Sid), dry_run: args.dry_run };
-    remote.finish(&remote.act(any_member(&overview, None)?, &request)?.1)
+    let (moved, json) = remote.act(any_member(&overview, None)?, &request)?;
+    remote.report(Outcome::of_response(moved.from != Some(moved.to), &json))
 }

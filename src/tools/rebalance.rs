@@ -15,6 +15,7 @@ use zkd_io::terminal::print_error_line;
 use zkd_io::terminal::safe_text::Safe;
 
 use crate::common::connect_args::ConnectArgs;
+use crate::common::contract::Outcome;
 use crate::common::table::align;
 use crate::common::values;
 
@@ -70,7 +71,7 @@ pub fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     let RebalancePasses { notes, has_failed, lost, .. } = passes;
     let is_even = overloaded(&after).is_empty();
     let verdict = match (is_even, overloaded(&before).is_empty(), args.dry_run) {
-        (true, true, _) => "Nothing to do: the clients are spread evenly.",
+        (true, true, _) => "Nothing to change: the clients are spread evenly.",
         (true, false, _) => "The clients are spread evenly now.",
         (false, _, true) => "Nothing was changed.",
         (false, _, false) => "The clients could not be spread evenly.",
@@ -79,8 +80,9 @@ pub fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     let notes: String =
         notes.values().filter(|_| !is_even || lost > 0).map(|note| format!("{}\n", Safe(note))).collect();
     let message = format!("{}\n{notes}{verdict}", table(&rows, args.dry_run));
-    let success = remote.finish(&json!({ "message": message, "even": is_even, "lost": lost, "members": rows }))?;
-    Ok(if is_even || args.dry_run && !has_failed { success } else { ExitCode::FAILURE })
+    let outcome = Outcome::new(!overloaded(&before).is_empty(), message)
+        .with(&json!({ "even": is_even, "lost": lost, "members": rows }));
+    remote.report(if is_even || args.dry_run && !has_failed { outcome } else { outcome.failing(1, verdict) })
 }
 
 fn row(member: &Member, before: &Overview, after: &Overview) -> Value {

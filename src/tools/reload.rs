@@ -13,12 +13,13 @@ use zkd_client::admin_api::http_client::AdminError;
 use zkd_client::admin_api::overview::Member;
 use zkd_client::admin_api::{ReloadConfig, ReloadReport};
 use zkd_core::config::{Key, SettingChange, is_secret};
-use zkd_io::terminal::safe_text::{Safe, json_document};
+use zkd_io::terminal::print_error_line;
+use zkd_io::terminal::safe_text::Safe;
 use zkd_io::terminal::signals::runtime;
-use zkd_io::terminal::{print_error_line, print_text};
 use zkd_server::reload::socket;
 
 use crate::common::connect_args::ConnectArgs;
+use crate::common::contract::{Format, Outcome};
 use crate::common::remote::{Remote, admin_of, member_with_id};
 
 fn long_help() -> String {
@@ -82,34 +83,41 @@ enum ReloadState {
 }
 
 pub fn run(args: &ReloadArgs) -> anyhow::Result<ExitCode> {
-    let json = args.connect.json()?;
+    let format = Format::of(args.connect.json()?);
     let servers = match args.pid {
         Some(pid) => vec![reload_process(pid, args.dry_run)?],
         None => reload_members(&args.connect.open()?, args.member, args.dry_run)?,
     };
-    if json {
-        print_text(&json_document(&json!({ "dry_run": args.dry_run, "members": servers }))?);
-    } else {
-        print_text(&(servers.iter().map(ServerReload::text).collect::<String>() + &note_on_logins(&servers)));
+    let changes = || servers.iter().filter_map(|server| server.report.as_ref()).map(|report| &report.changes);
+    let expected = ReloadState::of_success(args.dry_run);
+    let applies = |server: &ServerReload| {
+        server.state == expected && server.report.as_ref().is_some_and(|report| !report.changes.applied.is_empty())
+    };
+    let message = servers.iter().map(ServerReload::text).collect::<String>() + &note_on_logins(&servers);
+    let mut outcome = Outcome::new(servers.iter().any(applies), message)
+        .with(&json!({ "dry_run": args.dry_run, "members": servers }));
+    if changes().any(|changes| !changes.needs_restart.is_empty()) {
+        outcome = outcome.with_steps_left();
     }
+    if servers.iter().all(|server| server.state == expected) {
+        return outcome.print(format);
+    }
+    let error = explain_failure(&servers);
+    let status = outcome.failing(1, error).print(format)?;
+    print_error_line(format!("zkd: {error}"));
+    Ok(status)
+}
+
+fn explain_failure(servers: &[ServerReload]) -> &'static str {
     let has = |state| servers.iter().any(|server| server.state == state);
-    if servers.iter().all(|server| server.state == ReloadState::of_success(args.dry_run)) {
-        return Ok(ExitCode::SUCCESS);
+    if has(ReloadState::Refused) && !has(ReloadState::Reloaded) && !has(ReloadState::Unknown) {
+        "nothing was changed; correct the error and try again"
+    } else if has(ReloadState::Skipped) {
+        "not every server could be asked; on the host of a running zkd server, you can use systemctl reload zkd or zkd \
+         reload --pid"
+    } else {
+        "the reload has not been confirmed by every server; repeat it with --member for each server that has not confirmed it"
     }
-    print_error_line(match () {
-        () if has(ReloadState::Refused) && !has(ReloadState::Reloaded) && !has(ReloadState::Unknown) => {
-            "zkd: nothing was changed; correct the error and try again"
-        }
-        () if has(ReloadState::Skipped) => {
-            "zkd: not every server could be asked; on the host of a running zkd server, you can use systemctl reload zkd or zkd \
-             reload --pid"
-        }
-        () => {
-            "zkd: the reload has not been confirmed by every server; repeat it with --member for each server that \
-            has not confirmed it"
-        }
-    });
-    Ok(ExitCode::FAILURE)
 }
 
 fn reload_process(pid: u32, dry_run: bool) -> anyhow::Result<ServerReload> {

@@ -12,6 +12,7 @@ use zkd_core::config::{AppMode, AppRule, ValueContext};
 
 use super::cert::{describe_last_client, new_client};
 use crate::common::connect_args::ConnectArgs;
+use crate::common::contract::Outcome;
 use crate::common::deployment::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, connect_as_operator};
 use crate::common::remote::{any_member, value_context};
 use crate::common::values;
@@ -117,7 +118,7 @@ pub fn run(args: &AppArgs) -> anyhow::Result<ExitCode> {
         AppCommand::Remove { name, force, dry_run, connect } => {
             let remote = connect_as_operator(&args.dir, connect)?;
             let request = RemoveApp { name: name.trim().to_owned(), force: *force, dry_run: *dry_run };
-            remote.finish(&remote.act(any_member(&remote.overview()?, None)?, &request)?.1)
+            remote.report(remote.change_settings(any_member(&remote.overview()?, None)?, &request)?)
         }
     }
 }
@@ -146,6 +147,8 @@ fn add(directory: &Path, args: &AppAddArgs) -> anyhow::Result<ExitCode> {
     let request = AddApp { name: args.name.trim().to_owned(), rule, max_znodes, max_bytes, rate, force, dry_run };
     let (result, mut json) = remote.act(member, &request)?;
 
+    let changed = result.changed || unwritten.is_some();
+
     // With a chroot, it could not reach its other paths.
     let chroot = if let ([only], []) = (&*new.paths, &*new.read_paths) { &**only } else { "" };
     // The certificate is written after the rule, so that it is never valid for the whole tree.
@@ -162,7 +165,7 @@ fn add(directory: &Path, args: &AppAddArgs) -> anyhow::Result<ExitCode> {
     };
     json["message"] = format!("{}\nConnection string: {servers}{chroot}\n\n{files}", result.message).into();
     json["connection_string"] = (servers + chroot).into();
-    remote.finish(&json)
+    remote.report(Outcome::of_response(changed, &json))
 }
 
 /// The rule of `old`, with what the command line names.

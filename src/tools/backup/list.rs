@@ -11,7 +11,7 @@ use zkd_io::terminal::print_text;
 use zkd_io::terminal::safe_text::{Safe, json_document};
 
 use crate::backup::store::{Backup, Catalog, Location, Period, Timeline, show_keys};
-use crate::common::connect_args::wants_json;
+use crate::common::contract::wants_json;
 use crate::common::offline::zoned_time;
 
 #[derive(Debug, Args)]

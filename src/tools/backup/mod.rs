@@ -12,6 +12,7 @@ mod beside;
 mod compare;
 mod copier;
 mod discovery;
+mod dry_run;
 mod follow;
 mod housekeeping;
 pub(super) mod key_args;
@@ -33,8 +34,6 @@ use clap::{Args, Subcommand};
 use rustix::process::setpriority_process;
 use zkd_client::admin_api::http_client::Credentials;
 use zkd_io::terminal::interrupt::Interrupt;
-use zkd_io::terminal::print_text;
-use zkd_io::terminal::safe_text::json_line;
 use zkd_server::logging;
 use zkd_server::process::keep_files_private;
 
@@ -51,6 +50,7 @@ use self::servers::Servers;
 use self::verify::VerifyArgs;
 use crate::backup::store::{BackupWriter, Checksums, Location};
 use crate::common::connect_args::ConnectArgs;
+use crate::common::contract::{Format, Outcome};
 use crate::common::values::duration;
 
 /// A login for backups only. It takes precedence over the variables that all commands read.
@@ -102,6 +102,9 @@ pub struct BackupArgs {
     /// The existing backups are kept, and --keep and --keep-for do not remove them. Use this option once, and not in a schedule.
     #[arg(long)]
     new_ensemble: bool,
+    /// Only check that a server accepts the login, and that the location can be read.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     keep: RetentionConfig,
     #[command(flatten)]
@@ -141,7 +144,12 @@ fn copy(args: &BackupArgs) -> anyhow::Result<ExitCode> {
         let expected = || format!("{AUTH_VARIABLE} does not have the form SCHEME:DATA, such as digest:bob:secret");
         remote.connector.login = Some(Credentials::parse(text.trim()).with_context(expected)?);
     }
-    let json = remote.json;
+    let format = if remote.json { Format::JsonLine } else { Format::Text };
+    if args.dry_run {
+        let mut servers = Servers::new(remote, interrupt);
+        servers.discover()?;
+        return dry_run::check(&servers, location)?.print(format);
+    }
     let notifier = BackupNotifier::start(remote.connector.clone(), args.continuous.then_some(args.log_every))?;
     let mut servers = Servers::new(remote, interrupt.clone());
     if let Err(error) = servers.discover() {
@@ -185,6 +193,6 @@ fn copy(args: &BackupArgs) -> anyhow::Result<ExitCode> {
             BackupSummary::of_other_process(&backup)
         }
     };
-    print_text(&if json { json_line(&summary)? } else { format!("{summary}\n") });
-    Ok(ExitCode::SUCCESS)
+    // Even without new txns, a run extends the time that the location covers.
+    Outcome::new(true, summary.to_string()).with(&summary).print(format)
 }

@@ -14,7 +14,7 @@ use zkd_io::terminal::print_error_line;
 use super::key_args::IdentityArgs;
 use super::list::{ListArgs, print};
 use crate::backup::store::{Backup, Clocks, Location, Timeline};
-use crate::common::connect_args::wants_json;
+use crate::common::contract::wants_json;
 use crate::common::load::load_database;
 use crate::common::offline::{LogPosition, zoned_time};
 use crate::common::progress::{Progress, Unit};

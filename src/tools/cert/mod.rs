@@ -10,13 +10,14 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 use zkd_core::shell_word::quoted;
-use zkd_io::terminal::print_text;
 
 use self::revoke::RevokeArgs;
+use crate::common::contract::{ChangeArgs, Outcome};
 use crate::common::deployment::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, default_ca_lifetime, lifetime};
-use crate::common::deployment::inventory::{CLIENTS_DIRECTORY, ClientRecord, Inventory, SUPER_PATTERN};
+use crate::common::deployment::inventory::{CLIENTS_DIRECTORY, ClientRecord, Inventory, SUPER_PATTERN, ServerRecord};
 use crate::common::deployment::mismatch::{has_doubtful_id, report_missing_members};
 use crate::common::deployment::names::{self, ServerRequest, join};
+use crate::common::deployment::outcome::Holders;
 use crate::common::deployment::steps::{OperatorSteps, show_expiry, use_client};
 use crate::common::deployment::templates::{CA_PEM, CLIENT_CAS_PEM, CLIENT_CFG, CLIENT_PEM, SERVER_PEM};
 use crate::common::values;
@@ -50,6 +51,8 @@ enum CertCommand {
     Reinstall {
         /// The server's ID or host.
         name: String,
+        #[command(flatten)]
+        change: ChangeArgs,
     },
     /// Replace keys and certificates with new ones, and print where to copy them.
     ///
@@ -82,6 +85,8 @@ enum CertCommand {
     Forget {
         /// A server's ID or host, or a client's name.
         name: String,
+        #[command(flatten)]
+        change: ChangeArgs,
     },
 }
 
@@ -100,6 +105,8 @@ struct CertClientArgs {
     alt_names: Vec<String>,
     #[command(flatten)]
     lifetime: LifetimeArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 #[derive(Debug, Args)]
@@ -118,6 +125,8 @@ struct CertServerArgs {
     alt_names: Vec<String>,
     #[command(flatten)]
     lifetime: LifetimeArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 #[derive(Debug, Args)]
@@ -136,6 +145,8 @@ struct CertRenewArgs {
     alt_names: Vec<String>,
     #[command(flatten)]
     lifetime: LifetimeArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 #[derive(Debug, Args)]
@@ -146,22 +157,34 @@ struct LifetimeArgs {
 }
 
 pub fn run(args: &CertArgs) -> anyhow::Result<ExitCode> {
-    let open = |lifetime: &LifetimeArgs| EnsembleDirectory::open(&args.dir, lifetime.valid_for);
-    let report = match &args.command {
-        CertCommand::Client(args) => add_client(open(&args.lifetime)?, args)?,
-        CertCommand::Server(args) => add_server(open(&args.lifetime)?, args)?,
-        CertCommand::Reinstall { name } => reinstall(EnsembleDirectory::open(&args.dir, None)?, name)?,
-        CertCommand::Renew(args) => renew(open(&args.lifetime)?, args)?,
-        CertCommand::Forget { name } => forget(EnsembleDirectory::open(&args.dir, None)?, name)?,
-        CertCommand::Revoke(revoked) => return revoke::run(&args.dir, revoked),
-        CertCommand::List => return expiry::list(&names::local_directory(&args.dir)?),
-        CertCommand::Check { wait } => return expiry::check(&names::local_directory(&args.dir)?, *wait),
-    };
-    print_text(&report);
-    Ok(ExitCode::SUCCESS)
+    let dir = &args.dir;
+    match &args.command {
+        CertCommand::Client(new) => edit(dir, new.lifetime.valid_for, new.change, |ensemble| add_client(ensemble, new)),
+        CertCommand::Server(new) => edit(dir, new.lifetime.valid_for, new.change, |ensemble| add_server(ensemble, new)),
+        CertCommand::Renew(new) => edit(dir, new.lifetime.valid_for, new.change, |ensemble| renew(ensemble, new)),
+        CertCommand::Reinstall { name, change } => {
+            edit(dir, None, *change, |ensemble| reinstall(ensemble, name, change.dry_run))
+        }
+        CertCommand::Forget { name, change } => {
+            edit(dir, None, *change, |ensemble| forget(ensemble, name, change.dry_run))
+        }
+        CertCommand::Revoke(revoked) => revoke::run(dir, revoked),
+        CertCommand::List => expiry::list(&names::local_directory(dir)?),
+        CertCommand::Check { wait } => expiry::check(&names::local_directory(dir)?, *wait),
+    }
 }
 
-fn add_client(mut ensemble: EnsembleDirectory, args: &CertClientArgs) -> anyhow::Result<String> {
+fn edit(
+    dir: &Path,
+    valid_for: Option<i64>,
+    change: ChangeArgs,
+    work: impl FnOnce(EnsembleDirectory) -> anyhow::Result<Outcome>,
+) -> anyhow::Result<ExitCode> {
+    let format = change.format()?;
+    work(EnsembleDirectory::open(dir, valid_for)?)?.print(format)
+}
+
+fn add_client(mut ensemble: EnsembleDirectory, args: &CertClientArgs) -> anyhow::Result<Outcome> {
     let (root, inventory) = (ensemble.root.clone(), &ensemble.inventory);
     let client = ClientRecord {
         super_user: args.superuser,
@@ -169,8 +192,20 @@ fn add_client(mut ensemble: EnsembleDirectory, args: &CertClientArgs) -> anyhow:
         alt_names: names::words(&args.alt_names).map(names::alt_name).collect::<Result<_, _>>()?,
         ..new_client(&root, &args.name, args.install_dir.as_deref())?
     };
+    let holders = Holders::client(&client.name);
+    let is_as_requested = |known: &ClientRecord| {
+        (&known.name, known.super_user, &known.alt_names) == (&client.name, client.super_user, &client.alt_names)
+            && (args.install_dir.is_none() || known.install_dir == client.install_dir)
+            && !known.revoked
+            && ensemble.is_valid(&known.certificate)
+    };
+    if inventory.clients.iter().any(is_as_requested) {
+        let message =
+            format!("The client {0} already has a certificate; `zkd cert renew {0}` replaces it.", client.name);
+        return Ok(holders.unchanged(inventory, &root, message));
+    }
     ensemble.add_client(client)?;
-    describe_last_client(&ensemble.commit()?, &root, "")
+    holders.commit(ensemble, args.change.dry_run, |inventory| describe_last_client(inventory, &root, ""))
 }
 
 pub(super) fn new_client(root: &str, name: &str, install_dir: Option<&Path>) -> anyhow::Result<ClientRecord> {
@@ -206,11 +241,19 @@ pub(super) fn describe_last_client(inventory: &Inventory, root: &str, chroot: &s
     ))
 }
 
-fn add_server(mut ensemble: EnsembleDirectory, args: &CertServerArgs) -> anyhow::Result<String> {
+fn add_server(mut ensemble: EnsembleDirectory, args: &CertServerArgs) -> anyhow::Result<Outcome> {
     let request = names::server(args.host.trim())?;
     let request = ServerRequest { observer: args.observer || request.observer, ..request };
     let root = ensemble.root.clone();
     let inventory = &ensemble.inventory;
+    if let Some(known) = known_server(&ensemble, &request, &args.alt_names) {
+        let (id, host) = (known.id, &known.host);
+        let message = format!(
+            "{host} already has server {id}; run `zkd cert renew {id}` for a new certificate, or `zkd cert reinstall {id}` for \
+             an empty host."
+        );
+        return Ok(Holders::server(id).unchanged(inventory, &root, message));
+    }
     // A repeated command would otherwise set up a second server on that host.
     let neighbour = inventory.servers.iter().find(|server| server.host == request.host && !inventory.is_here(server));
     if let Some(other) = neighbour.filter(|_| request.id.is_none()) {
@@ -241,14 +284,36 @@ fn add_server(mut ensemble: EnsembleDirectory, args: &CertServerArgs) -> anyhow:
         ensemble.update_clients();
     }
     ensemble.write_servers(&ids)?;
-    let inventory = ensemble.commit()?;
+    let holders = Holders { ids, clients: Vec::new() };
+    holders.commit(ensemble, args.change.dry_run, |inventory| describe_last_server(inventory, &root))
+}
 
+/// The server that an earlier run has written for the same request.
+fn known_server<'e>(
+    ensemble: &'e EnsembleDirectory,
+    request: &ServerRequest,
+    alt_names: &[String],
+) -> Option<&'e ServerRecord> {
+    let inventory = &ensemble.inventory;
+    let known = inventory.servers.iter().find(|server| server.satisfies(request))?;
+    // All servers of a local ensemble have the same host, so that alone asks for one more.
+    let is_ambiguous =
+        inventory.is_here(known) && (request.id, request.client_port, request.peer_ports) == (None, None, None);
+    let mut with_names = inventory.clone();
+    with_names.add_alt_names(alt_names, &[known.id]).ok()?;
+    let has_names = with_names.servers_with(&[known.id]).all(|server| server.names == known.names);
+    (!is_ambiguous && has_names && ensemble.is_valid(&known.certificate)).then_some(known)
+}
+
+/// Says where the files of a new server are, and how it joins.
+fn describe_last_server(inventory: &Inventory, root: &str) -> anyhow::Result<String> {
     let server = inventory.servers.last().context("the new server is missing")?;
-    let written = format!("Wrote {} for server {} on {}.", join(&root, &server.directory), server.id, server.host);
+    let ids = [server.id];
+    let written = format!("Wrote {} for server {} on {}.", join(root, &server.directory), server.id, server.host);
     let mut steps = OperatorSteps::default();
     if inventory.is_member(server) {
-        replace_certificates(&mut steps, &inventory, &ids, &root, &[SERVER_PEM]);
-        let reinstall = format!("zkd cert reinstall {} --dir {}", server.id, quoted(&root));
+        replace_certificates(&mut steps, inventory, &ids, root, &[SERVER_PEM]);
+        let reinstall = format!("zkd cert reinstall {} --dir {}", server.id, quoted(root));
         return Ok(format!(
             "{written} It is already a member.\n{}\nIf its host is empty, run `{reinstall}` instead.\n",
             steps.text()
@@ -256,16 +321,16 @@ fn add_server(mut ensemble: EnsembleDirectory, args: &CertServerArgs) -> anyhow:
     }
     let replaced = inventory.member(server.id);
     let admin = inventory.clients.iter().find(|client| client.super_user && !client.revoked);
-    let login = admin.map(|admin| use_client(&join(&root, &admin.directory())));
+    let login = admin.map(|admin| use_client(&join(root, &admin.directory())));
     let join_commands = login.into_iter().chain([server.join_command(replaced.as_ref())]).collect();
     if replaced.is_some() {
         // A new server that ran first would follow under the old entry, and be taken for the old server.
         let title = "Stop the old server with this ID, and replace it. The command waits for the new server, so go on in \
                      another terminal:";
         steps.add(title, join_commands);
-        steps.install(&inventory, &ids, &root);
+        steps.install(inventory, &ids, root);
     } else {
-        steps.install(&inventory, &ids, &root);
+        steps.install(inventory, &ids, root);
         let title = "Add it to the ensemble; the members may refuse it until then. If it takes the place of another server, \
                      use `replace OLD_ID` instead of `add`:";
         steps.add(title, join_commands);
@@ -286,7 +351,7 @@ fn replace_certificates(steps: &mut OperatorSteps, inventory: &Inventory, ids: &
     }
 }
 
-fn reinstall(mut ensemble: EnsembleDirectory, name: &str) -> anyhow::Result<String> {
+fn reinstall(mut ensemble: EnsembleDirectory, name: &str, dry_run: bool) -> anyhow::Result<Outcome> {
     let (ids, _) = select(&ensemble.inventory, &[name.to_owned()])?;
     let [id] = *ids else { bail!("{name:?} matches {} servers; use a server's ID", ids.len()) };
     let root = ensemble.root.clone();
@@ -306,13 +371,14 @@ fn reinstall(mut ensemble: EnsembleDirectory, name: &str) -> anyhow::Result<Stri
         format!("It is not a member; to make it one, run `{}`", server.join_command(inventory.member(id).as_ref()))
     };
     ensemble.complete_servers(&ids)?;
-    let inventory = ensemble.commit()?;
-    let mut steps = OperatorSteps::default();
-    steps.install(&inventory, &ids, &root);
-    Ok(format!("Wrote the files of server {id}, with a new certificate.\n{}\n{next}.\n", steps.text()))
+    Holders::server(id).commit(ensemble, dry_run, |inventory| {
+        let mut steps = OperatorSteps::default();
+        steps.install(inventory, &ids, &root);
+        Ok(format!("Wrote the files of server {id}, with a new certificate.\n{}\n{next}.\n", steps.text()))
+    })
 }
 
-fn renew(mut ensemble: EnsembleDirectory, args: &CertRenewArgs) -> anyhow::Result<String> {
+fn renew(mut ensemble: EnsembleDirectory, args: &CertRenewArgs) -> anyhow::Result<Outcome> {
     // Only the ensemble knows which servers "all" are.
     if args.names.is_empty() {
         ensemble.follow_ensemble();
@@ -329,11 +395,23 @@ fn renew(mut ensemble: EnsembleDirectory, args: &CertRenewArgs) -> anyhow::Resul
     }
     ensemble.certify_clients(&clients)?;
     let ca_expiry = ensemble.ca_expiry();
-    let inventory = ensemble.commit()?;
-    report_missing_members(&inventory, &root);
+    let holders = Holders { ids, clients };
+    holders.commit(ensemble, args.change.dry_run, |inventory| {
+        report_missing_members(inventory, &root);
+        Ok(describe_renewal(inventory, &root, &holders, ca_expiry, args.ca.then_some(old_ca_expiry)))
+    })
+}
 
+/// Says which files are new, and where they go. `old_ca_expiry` is set if the CAs were extended.
+fn describe_renewal(
+    inventory: &Inventory,
+    root: &str,
+    Holders { ids, clients }: &Holders,
+    ca_expiry: i64,
+    old_ca_expiry: Option<i64>,
+) -> String {
     let clients: Vec<_> = inventory.clients.iter().filter(|client| clients.contains(&client.name)).collect();
-    let of_servers = inventory.servers_with(&ids).map(|server| (server.directory.clone(), &server.certificate));
+    let of_servers = inventory.servers_with(ids).map(|server| (server.directory.clone(), &server.certificate));
     let renewed: Vec<_> = of_servers.chain(clients.iter().map(|one| (one.directory(), &one.certificate))).collect();
     let mut text = format!(
         "Renewed in {root}: {}.\nThe new certificates expire on {}.\n",
@@ -341,26 +419,32 @@ fn renew(mut ensemble: EnsembleDirectory, args: &CertRenewArgs) -> anyhow::Resul
         show_expiry(renewed.iter().map(|(_, certificate)| certificate.expires).min().unwrap_or(ca_expiry))
     );
     let (mut server_files, mut client_files) = (vec![SERVER_PEM], vec![CLIENT_PEM]);
-    if args.ca {
+    if let Some(old_ca_expiry) = old_ca_expiry {
         server_files.extend([CA_PEM, CLIENT_CAS_PEM]);
         client_files.push(CA_PEM);
         let (new, old) = (show_expiry(ca_expiry), show_expiry(old_ca_expiry));
         text += &format!("The CAs expire on {new}. Replace all old copies of {CA_PEM}, which end on {old}.\n");
     }
     let mut steps = OperatorSteps::default();
-    replace_certificates(&mut steps, &inventory, &ids, &root, &server_files);
+    replace_certificates(&mut steps, inventory, ids, root, &server_files);
     let copies = clients.iter().flat_map(|client| {
-        let written = join(&root, &client.directory());
+        let written = join(root, &client.directory());
         let place = if client.install_dir == written { String::new() } else { format!(", in {}", client.install_dir) };
         client_files.iter().map(move |file| join(&written, file) + &place)
     });
     let title = "Replace any copies of these files. A running client may need a restart to read them:";
     steps.add(title, copies.collect());
-    Ok(text + &steps.text())
+    text + &steps.text()
 }
 
-fn forget(mut ensemble: EnsembleDirectory, name: &str) -> anyhow::Result<String> {
-    let (ids, clients) = select(&ensemble.inventory, &[name.to_owned()])?;
+fn forget(mut ensemble: EnsembleDirectory, name: &str, dry_run: bool) -> anyhow::Result<Outcome> {
+    let arguments = [name.to_owned()];
+    let words = holder_names(&arguments)?;
+    if !words.iter().any(|word| is_known(&ensemble.inventory, word)) {
+        let message = format!("Nothing to change: there is no server or client {name:?}; `zkd cert list` shows them.");
+        return Ok(Holders::default().unchanged(&ensemble.inventory, &ensemble.root, message));
+    }
+    let (ids, clients) = select(&ensemble.inventory, &arguments)?;
     let Inventory { servers, clients: all_clients, running, .. } = &mut ensemble.inventory;
     // The operator says that this server is gone. A member that merely has its ID is not.
     if let Some(running) = running
@@ -383,23 +467,29 @@ fn forget(mut ensemble: EnsembleDirectory, name: &str) -> anyhow::Result<String>
     if !ids.is_empty() {
         ensemble.update_clients();
     }
-    ensemble.commit()?;
-    Ok(format!(
+    let message = format!(
         "{directory} is no longer renewed or checked, and you can remove it. Its certificate stays valid until {}.\n",
         show_expiry(certificate.expires)
-    ))
+    );
+    Holders::default().commit(ensemble, dry_run, |_| Ok(message))
+}
+
+fn holder_names(arguments: &[String]) -> anyhow::Result<Vec<&str>> {
+    let words: Vec<_> = names::words(arguments).map(|word| word.trim_end_matches('/')).collect();
+    ensure!(words.is_empty() == arguments.is_empty(), "a name is empty");
+    Ok(words)
+}
+
+fn is_known(inventory: &Inventory, name: &str) -> bool {
+    inventory.servers.iter().any(|server| server.is_called(name))
+        || inventory.clients.iter().any(|client| client.is_called(name))
 }
 
 /// The IDs of the servers and the names of the clients that the user means; all current ones if there are no arguments.
 fn select(inventory: &Inventory, arguments: &[String]) -> anyhow::Result<(Vec<i64>, Vec<String>)> {
-    let words: Vec<_> = names::words(arguments).map(|word| word.trim_end_matches('/')).collect();
-    ensure!(words.is_empty() == arguments.is_empty(), "a name is empty");
+    let words = holder_names(arguments)?;
     for word in &words {
-        ensure!(
-            inventory.servers.iter().any(|server| server.is_called(word))
-                || inventory.clients.iter().any(|client| client.is_called(word)),
-            "there is no server or client {word:?}; `zkd cert list` shows them"
-        );
+        ensure!(is_known(inventory, word), "there is no server or client {word:?}; `zkd cert list` shows them");
     }
     let is_meant = |is_called: &dyn Fn(&str) -> bool| words.is_empty() || words.iter().any(|word| is_called(word));
     let is_current = |id| !words.is_empty() || inventory.current_servers().any(|server| server.id == id);

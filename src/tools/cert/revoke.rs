@@ -15,6 +15,7 @@ use zkd_io::terminal::print_error_line;
 use zkd_io::terminal::safe_text::Safe;
 
 use crate::common::connect_args::ConnectArgs;
+use crate::common::contract::Outcome;
 use crate::common::deployment::authority::CLOCK_SKEW_S;
 use crate::common::deployment::directory::{EnsembleDirectory, connect_as_operator};
 use crate::common::deployment::templates::CLIENT_CFG;
@@ -82,7 +83,7 @@ fn revoke_identity(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCo
     // A mistyped identity would revoke nothing, and an operator's own would leave nobody to undo it.
     if !args.force && sessions_of(&remote, &remote.overview()?, &revoked.id)?.is_empty() {
         // The server's objections come first, because --force would overrule them unseen.
-        store(&remote, &name, &revoked, &summary, StoreOptions { force: false, dry_run: true })?;
+        let _checked = store(&remote, &name, &revoked, &summary, StoreOptions { force: false, dry_run: true })?;
         bail!(
             "no connected client has exactly the identity {}; `zkd access` shows the connected identities, and an \
              operator's identity ends with ,OU=operators. If the identity is right, and another operator remains, \
@@ -91,7 +92,7 @@ fn revoke_identity(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCo
         );
     }
     let result = store(&remote, &name, &revoked, &summary, args.store_options())?;
-    remote.finish(&result)
+    remote.report(result)
 }
 
 /// Refuses what a server that has left can have: any certificate of its identity, up to that of its successor.
@@ -137,14 +138,14 @@ fn revoke_former_member(directory: &Path, args: &RevokeArgs) -> anyhow::Result<E
     // An application may use its host's certificate.
     if !args.force && !args.dry_run && !clients_cut_off(&remote, &overview, &revoked)?.is_empty() {
         // This names them. The server's objections come first, because --force would overrule them unseen.
-        store(&remote, &name, &revoked, &summary, StoreOptions { force: false, dry_run: true })?;
+        let _checked = store(&remote, &name, &revoked, &summary, StoreOptions { force: false, dry_run: true })?;
         bail!(
             "nothing was changed: these clients have the identity {} too. Give them their own certificates, or add --force",
             Safe(&args.name)
         );
     }
     let result = store(&remote, &name, &revoked, &summary, args.store_options())?;
-    remote.finish(&result)
+    remote.report(result)
 }
 
 /// The common name, so that the key is the one that a revocation by the client's name gets.
@@ -201,7 +202,7 @@ fn revoke_client(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCode
         ensemble.await_next_second();
         ensemble.commit()?;
     }
-    remote.finish(&result)
+    remote.report(result)
 }
 
 /// Names the clients that lose their connections, and stores the revocation. Returns the result to print.
@@ -211,16 +212,13 @@ fn store(
     revoked: &RevokedIdentity,
     summary: &str,
     options: StoreOptions,
-) -> anyhow::Result<serde_json::Value> {
+) -> anyhow::Result<Outcome> {
     let overview = remote.overview()?;
     let member = any_member(&overview, None)?;
     let id = &revoked.id;
-    // A name can be forgotten and used again with another identity. That must not replace this entry.
-    let key = format!("revokedClient.{name}.{:08x}", simd_adler32::adler32(&id.as_bytes()));
+    let key = setting_key(name, id);
     // The server refuses to shorten a revocation. A wider one does what was asked, so it is repeated instead.
-    let settings = remote.act(member, &ListSettings { own: false })?.0.settings;
-    let stored = settings.iter().find(|setting| setting.key == key);
-    let stored = stored.and_then(|setting| RevokedIdentity::from_text(setting.value.as_ref()?));
+    let stored = stored_revocation(remote, &overview, name, id)?;
     let later = stored.filter(|stored| stored.covers(revoked) && stored != revoked);
     let revoked = later.as_ref().unwrap_or(revoked);
     name_clients(remote, &overview, revoked)?;
@@ -234,12 +232,31 @@ fn store(
             "A wider revocation is already in force: all certificates of {id} that are valid from {until} or \
              earlier. It stays in force, and may include the latest certificate in this directory."
         ),
+        (None, _) if !result.changed => format!("This revocation is already in force: {summary}."),
         (None, true) => format!("Would revoke {summary}."),
         (None, false) => format!("Revoked {summary}."),
     };
     json["message"] = [vec![done], result.exceptions].concat().join("\n").into();
     json["key"] = key.into();
-    Ok(json)
+    Ok(Outcome::of_response(result.changed, &json))
+}
+
+/// A name can be forgotten and used again with another identity. That must not replace its entry.
+fn setting_key(name: &str, id: &str) -> String {
+    format!("revokedClient.{name}.{:08x}", simd_adler32::adler32(&id.as_bytes()))
+}
+
+/// What an earlier command has stored for this name and identity.
+fn stored_revocation(
+    remote: &Remote,
+    overview: &Overview,
+    name: &str,
+    id: &str,
+) -> anyhow::Result<Option<RevokedIdentity>> {
+    let settings = remote.act(any_member(overview, None)?, &ListSettings { own: false })?.0.settings;
+    let key = setting_key(name, id);
+    let stored = settings.iter().find(|setting| setting.key == key);
+    Ok(stored.and_then(|setting| RevokedIdentity::from_text(setting.value.as_ref()?)))
 }
 
 /// The sessions whose clients have a certificate with exactly this identity.

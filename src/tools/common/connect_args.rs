@@ -17,6 +17,7 @@ use zkd_server::config_files::load;
 
 use super::client_args::{configuration_file, flags_of_environment, print_warnings, read};
 use super::client_ports::ClientPorts;
+use super::contract::wants_json;
 use super::remote::Remote;
 use super::values;
 
@@ -307,11 +308,6 @@ impl ConnectArgs {
     }
 }
 
-/// Whether `--json` or the environment asks for JSON.
-pub(crate) fn wants_json(has_option: bool) -> anyhow::Result<bool> {
-    Ok(has_option || switch("ZKD_JSON")?)
-}
-
 /// The connection string for the servers in `ZKD_SERVER`, if that is set.
 pub(crate) fn server_of_environment() -> anyhow::Result<Option<String>> {
     let Some(_) = variable("ZKD_SERVER") else { return Ok(None) };
@@ -361,7 +357,7 @@ pub(super) fn variable(name: &str) -> Option<String> {
     env::var_os(name).map(|value| value.to_string_lossy().into_owned()).filter(|value| !value.trim().is_empty())
 }
 
-fn switch(name: &str) -> anyhow::Result<bool> {
+pub(super) fn switch(name: &str) -> anyhow::Result<bool> {
     match variable(name).map(|value| value.trim().to_ascii_lowercase()).as_deref() {
         None | Some("false" | "no" | "0") => Ok(false),
         Some("true" | "yes" | "1") => Ok(true),

@@ -1,9 +1,11 @@
-//! What several commands use. Begin with [`connect_args`], by which commands reach servers.
+//! What several commands use. Begin with [`connect_args`], by which commands reach servers, and [`contract`], which
+//! is what they promise to scripts.
 
 pub(crate) mod acl_text;
 pub(crate) mod client_args;
 pub(crate) mod client_ports;
 pub mod connect_args;
+pub mod contract;
 pub(crate) mod deployment;
 pub(crate) mod load;
 pub mod offline;

@@ -10,14 +10,16 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 use zkd_client::Security;
-use zkd_client::admin_api::Action;
 use zkd_client::admin_api::http_client::{ActionEvent, AdminError, AdminUrl, Connector, Credentials};
 use zkd_client::admin_api::overview::{Absence, Member, Overview, Targets, collect};
 use zkd_client::admin_api::parameters::ZnodePath;
+use zkd_client::admin_api::{Action, SettingsChanged};
 use zkd_core::config::ValueContext;
 use zkd_io::terminal::safe_text::{Safe, SafeLines, json_document};
 use zkd_io::terminal::signals::runtime;
 use zkd_io::terminal::{print_error_line, print_text};
+
+use super::contract::{Format, Outcome};
 
 type ResponsesById<A> = Vec<(Option<i64>, <A as Action>::Response)>;
 
@@ -92,6 +94,19 @@ impl Remote {
         }))
     }
 
+    /// The same for an action that changes the shared settings.
+    ///
+    /// # Errors
+    /// See [`Self::act`].
+    pub(crate) fn change_settings(
+        &self,
+        member: &Member,
+        request: &impl Action<Response = SettingsChanged>,
+    ) -> anyhow::Result<Outcome> {
+        let (result, json) = self.act(member, request)?;
+        Ok(Outcome::of_response(result.changed, &json))
+    }
+
     /// Runs an action on a member, and passes on what it reports meanwhile. Returns its result.
     ///
     /// # Errors
@@ -158,7 +173,12 @@ impl Remote {
         )
     }
 
-    /// Prints the result of an action: its message, or all of it as JSON.
+    /// Prints the outcome of a change. See [`Outcome::print`].
+    pub(crate) fn report(&self, outcome: Outcome) -> anyhow::Result<ExitCode> {
+        outcome.print(Format::of(self.json))
+    }
+
+    /// Prints the result of an action that changes nothing: its message, or all of it as JSON.
     ///
     /// # Errors
     /// None in practice: the result came as JSON.

@@ -8,6 +8,7 @@ use clap::Args;
 use zkd_client::admin_api::{DrainMember, ResumeMember};
 
 use crate::common::connect_args::ConnectArgs;
+use crate::common::contract::Outcome;
 use crate::common::remote::member_with_id;
 use crate::common::values;
 
@@ -55,9 +56,11 @@ pub(crate) fn run(args: &DrainArgs) -> anyhow::Result<ExitCode> {
     let id = args.id.or(configured).context("name the member by its ID, or by its zoo.cfg in --server")?;
     let overview = remote.overview()?;
     let DrainArgs { over, within, force, dry_run, .. } = *args;
-    let (drained, json) = remote.act(member_with_id(&overview, id)?, &DrainMember { over, within, force, dry_run })?;
-    let success = remote.finish(&json)?;
-    Ok(if dry_run || drained.may_stop { success } else { ExitCode::FAILURE })
+    let member = member_with_id(&overview, id)?;
+    let was_draining = member.info.as_ref().is_some_and(|info| info.draining);
+    let (drained, json) = remote.act(member, &DrainMember { over, within, force, dry_run })?;
+    let outcome = Outcome::of_response(!was_draining, &json);
+    remote.report(if dry_run || drained.may_stop { outcome } else { outcome.failing(1, &drained.message) })
 }
 
 #[derive(Debug, Args)]
@@ -75,5 +78,6 @@ pub(crate) struct ResumeArgs {
 pub(crate) fn resume(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
     let remote = args.connect.open()?;
     let overview = remote.overview()?;
-    remote.finish(&remote.act(member_with_id(&overview, args.id)?, &ResumeMember { dry_run: args.dry_run })?.1)
+    let (resumed, json) = remote.act(member_with_id(&overview, args.id)?, &ResumeMember { dry_run: args.dry_run })?;
+    remote.report(Outcome::of_response(resumed.was_draining, &json))
 }

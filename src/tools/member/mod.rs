@@ -6,12 +6,19 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use zkd_client::admin_api::{AddMember, ChangeOutcome, ListMembers, ListedMember, RemoveMember, ReplaceMember};
+use hyper::StatusCode;
+use serde_json::{Value, json};
+use zkd_client::admin_api::http_client::AdminError;
+use zkd_client::admin_api::overview::Member;
+use zkd_client::admin_api::{
+    AddMember, ChangeOutcome, ListMembers, ListedMember, MembersChanged, RemoveMember, ReplaceMember,
+};
 use zkd_core::operations::member_entry::parse_id;
 use zkd_io::terminal::print_text;
 
 use crate::common::connect_args::ConnectArgs;
-use crate::common::remote::any_member;
+use crate::common::contract::Outcome;
+use crate::common::remote::{Remote, any_member};
 use crate::common::table::align;
 use crate::common::{deployment, values};
 
@@ -33,7 +40,7 @@ macro_rules! after_help {
             "\n\nWithout reconfigEnabled=true, the command changes nothing and prints the steps of a rolling restart for this \
              ensemble.\n\n\
              Exit status:\n  \
-             0  The change is complete, or a dry run has passed its checks.\n  \
+             0  The change is complete, there was nothing to change, or a dry run has passed its checks.\n  \
              1  It was refused, has failed or is not complete yet.\n  \
              3  Nothing was changed: follow the printed steps."
         )
@@ -162,14 +169,40 @@ fn change(old: Option<&str>, new: Option<&NewMemberArgs>, args: &MemberChangeArg
     let member = any_member(&overview, old.map(|sid| sid.0))?;
     let (changed, json) = match (old, new) {
         (None, _) => remote.act(member, &AddMember { entry, observer, wait, force, version, dry_run }),
-        (Some(id), None) => remote.act(member, &RemoveMember { id, force, version, dry_run }),
+        (Some(id), None) => remove(&remote, member, &RemoveMember { id, force, version, dry_run }),
         (Some(id), _) => remote.act(member, &ReplaceMember { id, entry, observer, wait, force, version, dry_run }),
     }?;
-    let status = remote.finish(&json)?;
+    let outcome = match changed.outcome {
+        ChangeOutcome::Changed | ChangeOutcome::Planned => Outcome::of_response(true, &json),
+        ChangeOutcome::Unchanged => Outcome::of_response(false, &json),
+        ChangeOutcome::Manual => Outcome::of_response(false, &json)
+            .failing(MANUAL_STEPS, "without reconfigEnabled=true, a change of members takes a rolling restart"),
+    };
+    let status = remote.report(outcome)?;
     if let Some(file) = args.connect.client_file().filter(|_| !dry_run && changed.outcome != ChangeOutcome::Manual) {
         deployment::update_directory(&file);
     }
-    Ok(if changed.outcome == ChangeOutcome::Manual { ExitCode::from(MANUAL_STEPS) } else { status })
+    Ok(status)
+}
+
+/// The admin server responds with 404 for a server that is not a member. For a command, that is the requested state.
+fn remove(remote: &Remote, member: &Member, request: &RemoveMember) -> anyhow::Result<(MembersChanged, Value)> {
+    let result = remote.act(member, request);
+    let refusal = result.as_ref().err().and_then(anyhow::Error::downcast_ref);
+    let Some(AdminError::Refused { status: StatusCode::NOT_FOUND, why }) = refusal else { return result };
+    let (list, _) = remote.act(member, &ListMembers {})?;
+    // A server without a leader may have missed that the other one has joined.
+    if list.leader.is_none() || list.members.iter().any(|listed| listed.id == request.id.0) {
+        return result;
+    }
+    let unchanged = MembersChanged {
+        message: format!("Nothing to change: {why}."),
+        config_version: list.config_version.unwrap_or_default(),
+        entries: list.members.into_iter().map(|listed| listed.entry).collect(),
+        ..MembersChanged::default()
+    };
+    let json = json!(unchanged);
+    Ok((unchanged, json))
 }
 
 fn list(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {

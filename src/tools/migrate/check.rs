@@ -56,11 +56,18 @@ pub fn check(args: &CheckArgs) -> anyhow::Result<MigrationReport> {
 pub fn fix(args: &CheckArgs) -> anyhow::Result<MigrationReport> {
     let takeover = Takeover::find(args)?;
     let before = takeover.report()?;
-    let fixed = takeover.fix(&before.additions)?;
+    let fixed = takeover.fix(&before.additions, false)?;
     if fixed.is_empty() {
         return Ok(before);
     }
     Ok(MigrationReport { fixed, ..check(args)? })
+}
+
+/// Like [`check`], with the changes that [`fix`] would make.
+pub(super) fn plan_fix(args: &CheckArgs) -> anyhow::Result<MigrationReport> {
+    let takeover = Takeover::find(args)?;
+    let report = takeover.report()?;
+    Ok(MigrationReport { fixed: takeover.fix(&report.additions, true)?, ..report })
 }
 
 impl Takeover<'_> {

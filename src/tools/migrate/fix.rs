@@ -18,8 +18,9 @@ const ADDITIONS_COMMENT: &str =
     "# Added by `zkd migrate check --fix`, so that the admin port admits the same callers as before.";
 
 impl Takeover<'_> {
-    /// Removes from the file the differences that a line can remove, and appends the `additions`. Returns what it has done.
-    pub(super) fn fix(&self, additions: &[(&str, &str)]) -> anyhow::Result<Vec<String>> {
+    /// Removes from the file the differences that a line can remove, and appends the `additions`. Returns what it has done,
+    /// or would do.
+    pub(super) fn fix(&self, additions: &[(&str, &str)], dry_run: bool) -> anyhow::Result<Vec<String>> {
         // The file would become a mixture of two servers' settings.
         if !self.keys_of_other_file().is_empty() {
             return Ok(Vec::new());
@@ -47,8 +48,6 @@ impl Takeover<'_> {
             file.display()
         );
 
-        let copy = keep_copy(&file, &old)?;
-        write(&file, &file, &new)?;
         let mut steps = Vec::new();
         for one in &differences {
             steps.extend(one.lines.iter().map(|key| format!("made the line of {key} a comment")));
@@ -56,7 +55,11 @@ impl Takeover<'_> {
             steps.extend(line(one).map(|line| format!("{verb} {line}")));
         }
         steps.extend(added.iter().map(|line| format!("added {line}")));
-        steps.push(format!("kept the old file as {}", copy.display()));
+        if !dry_run {
+            let copy = keep_copy(&file, &old)?;
+            write(&file, &file, &new)?;
+            steps.push(format!("kept the old file as {}", copy.display()));
+        }
         Ok(steps)
     }
 

@@ -38,6 +38,8 @@ use serde::Serialize;
 use zkd_io::terminal::safe_text::json_document;
 use zkd_io::terminal::{INVOCATION_ERROR, print_text, report_error};
 
+use crate::common::contract::{DRY_RUN, Format, Outcome};
+
 #[derive(Debug, Args)]
 pub struct MigrateArgs {
     #[command(subcommand)]
@@ -57,6 +59,9 @@ enum MigrateCommand {
         /// Relative paths become absolute, and the admin port keeps its callers. The old file is kept as FILE.before-zkd.
         #[arg(long)]
         fix: bool,
+        /// With --fix: only list the changes to the file.
+        #[arg(long, requires = "fix")]
+        dry_run: bool,
     },
     /// Follow a running ensemble as a temporary observer, and verify every transaction.
     ///
@@ -70,9 +75,12 @@ enum MigrateCommand {
 
 pub fn run(args: &MigrateArgs) -> ExitCode {
     let status = match &args.step {
-        MigrateCommand::Check { member, fix: is_fixing } => {
-            let report = if *is_fixing { fix(member) } else { check(member) };
-            report.and_then(|report| print(&report, member.json).map(|()| report.exit_status()))
+        MigrateCommand::Check { member, fix: false, .. } => {
+            check(member).and_then(|report| print(&report, member.json).map(|()| report.exit_status()))
+        }
+        MigrateCommand::Check { member, fix: true, dry_run } => {
+            let report = if *dry_run { check::plan_fix(member) } else { fix(member) };
+            report.and_then(|report| print_fix(&report, member.json, *dry_run).map(|()| report.exit_status()))
         }
         MigrateCommand::Trial(args) => {
             trial::run(args).and_then(|report| print(&report, args.member.json).map(|()| report.exit_status()))
@@ -80,6 +88,15 @@ pub fn run(args: &MigrateArgs) -> ExitCode {
         MigrateCommand::Observe(args) => return trial::observe(args),
     };
     ExitCode::from(status.inspect_err(report_error).unwrap_or(INVOCATION_ERROR))
+}
+
+fn print_fix(report: &MigrationReport, as_json: bool, dry_run: bool) -> anyhow::Result<()> {
+    let changed = !report.fixed.is_empty();
+    let head =
+        if dry_run && changed { format!("{DRY_RUN} \"fixed\" lists what --fix would do.\n") } else { String::new() };
+    let outcome = Outcome::new(changed, format!("{head}{report}")).with(report);
+    let outcome = if report.ready { outcome } else { outcome.failing(report.exit_status(), "the server is not ready") };
+    outcome.print(Format::of(as_json)).map(drop)
 }
 
 fn print(report: &(impl Display + Serialize), as_json: bool) -> anyhow::Result<()> {

@@ -5,12 +5,13 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
+use serde_json::json;
 use zkd_core::config::parse_myid;
 use zkd_core::database::auth::{Kinship, SavedSettings};
 use zkd_core::database::storage::epochs::EpochFile;
 use zkd_core::database::storage::snapshot_files::list_snapshots;
 use zkd_core::database::storage::{Dir, Disk};
-use zkd_core::files::new_database::{NewDatabase, read_epochs};
+use zkd_core::files::new_database::{NewDatabase, members_in, read_epochs};
 use zkd_core::files::replacement::Replacement;
 use zkd_core::files::restore::Existing;
 use zkd_core::files::survivors::{is_recovered, last_txn_at};
@@ -19,12 +20,12 @@ use zkd_core::shell_word::quoted;
 use zkd_core::wire::ids::{RESTORE_EPOCH_STEP, Sid, Zxid};
 use zkd_io::disk::{ReadOnlyDisk, VERSION_DIR, is_out_of_space, read_text, sync_dir};
 use zkd_io::terminal::interrupt::Interrupt;
-use zkd_io::terminal::print_text;
 use zkd_io::terminal::safe_text::Safe;
 
 use super::backup::load_latest;
 use super::{RecoverArgs, Survivor};
-use crate::restore::{NewestProtections, RestoreTarget, give_to_owner, lock, put_in_place};
+use crate::common::contract::{Narration, Outcome};
+use crate::restore::{NewestProtections, RestoreTarget, UnusedDatabase, give_to_owner, lock, put_in_place};
 
 /// What a recovery writes beside the snapshot.
 const SMALL_FILES: [&str; 4] =
@@ -113,7 +114,13 @@ pub(super) fn send(source: &RestoreTarget, interrupt: &Interrupt) -> anyhow::Res
 }
 
 /// Makes the database on standard input that of the member `id`.
-pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interrupt: &Interrupt) -> anyhow::Result<()> {
+pub(super) fn receive(
+    target: RestoreTarget,
+    id: Sid,
+    args: &RecoverArgs,
+    narration: &mut Narration,
+    interrupt: &Interrupt,
+) -> anyhow::Result<Outcome> {
     ensure!(!io::stdin().is_terminal(), "--receive reads an archive: pipe the output of zkd recover --send into it");
     let data_dir = target.directories.data_dir.clone();
     let known_id = read_id(&data_dir)?;
@@ -143,6 +150,7 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interr
     if !is_foreign {
         newest.read_servers(std::slice::from_ref(&target), interrupt);
     }
+    let unused = UnusedDatabase::of_target(&target, interrupt);
     let database = load_latest(disk, None, interrupt).context(incomplete)?;
     newest.read_source(disk, &database);
     let end = last_txn_at(database.last_zxid(), &epochs);
@@ -153,18 +161,28 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interr
         refuse_loss(own, is_foreign, end)?;
     }
     let (protections, changes) = newest.compare(&database, Kinship::SameEnsemble, !args.old_protections);
-    print_text(&changes);
+    narration.say(&changes);
     let new = NewDatabase { committed: Some(end), protections, ..NewDatabase::default() };
-    new.write_side_files(&old, disk).with_context(|| format!("write the new database below {}", data_dir.display()))?;
-    for old in put_in_place(vec![replacement], &[target])? {
-        print_text(&format!("the old files are in {old}\n"));
+    let received = NewDatabase { zxid: database.last_zxid(), members: members_in(&database), ..new.clone() };
+    let is_committed = own.is_some_and(|own| own.data.known == end);
+    let has_it =
+        is_committed && unused.is_some_and(|unused| unused == UnusedDatabase::planned(&database, end, &received));
+    let mut kept = Vec::new();
+    if !has_it {
+        new.write_side_files(&old, disk)
+            .with_context(|| format!("write the new database below {}", data_dir.display()))?;
+        kept = put_in_place(vec![replacement], &[target])?;
+    }
+    for old in &kept {
+        narration.say(&format!("the old files are in {old}\n"));
     }
     // This comes last: with `myid` and without the database, the server could start and vote for an empty tree.
     if known_id.is_none() {
         write_id(&data_dir, id).with_context(|| format!("write myid in {}", data_dir.display()))?;
     }
-    print_text(&format!("member {} has the recovered database, which ends with transaction {end}\n", id.0));
-    Ok(())
+    let message = format!("member {} has the recovered database, which ends with transaction {end}", id.0);
+    let fields = json!({ "last_zxid": end.to_string(), "old_files": kept });
+    Ok(Outcome::new(!has_it || known_id.is_none(), message).with(&fields))
 }
 
 /// Fails if a member has transactions that a recovered database lacks, which ends with `end`.

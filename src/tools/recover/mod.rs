@@ -18,23 +18,25 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use clap::Args;
+use serde_json::json;
 use zkd_core::database::auth::Kinship;
 use zkd_core::database::storage::Disk;
 use zkd_core::database::storage::last_backup::BackupEnd;
 use zkd_core::files::new_database::{NewDatabase, members_in};
 use zkd_core::files::survivors::{SurvivingData, recovered_members};
+use zkd_core::operations::member_change::entries;
 use zkd_core::replication::zab::EnsembleRecord;
 use zkd_core::wire::ids::{Sid, Zxid};
 use zkd_io::disk::{OpenError, ReadOnlyDisk};
 use zkd_io::terminal::interrupt::Interrupt;
-use zkd_io::terminal::print_text;
 use zkd_server::process::keep_files_private;
 
 use self::backup::{LatestBackup, load_latest};
 use self::members::{describe, parse_members, refuse_secure_port, warn_of_left_out, warn_of_missing_ports};
 use super::backup::key_args::IdentityArgs;
 use super::backup::store::Location;
-use super::restore::{NewestProtections, RestoreTarget, SESSIONS_END, TargetArgs, write_to_all};
+use super::restore::{NewestProtections, RestoreTarget, SESSIONS_END, TargetArgs, UnusedDatabase, write_to_all};
+use crate::common::contract::{ChangeArgs, Narration, Outcome};
 use crate::common::offline::zoned_time;
 
 /// Arguments of `zkd recover`.
@@ -47,7 +49,7 @@ use crate::common::offline::zoned_time;
     command for each other member, which gives it that database with --send and --receive. All sessions end, and their ephemeral \
     znodes are deleted.\n\n\
     A backup can have transactions that no survivor has. With --backup, it is used if it is newer. A backup of another \
-    ensemble is refused.\n\n\
+    ensemble is refused. --dry-run reports which database is the newest, and what may be missing.\n\n\
     Example:\n  \
     zkd recover --config /etc/zookeeper/zoo.cfg --backup s3://backups/zk --dry-run")]
 pub struct RecoverArgs {
@@ -64,11 +66,8 @@ pub struct RecoverArgs {
     /// Use the revocations, password, operators and rules of that database, even if a survivor has newer ones.
     #[arg(long)]
     old_protections: bool,
-    /// Only report which database is the newest and what may be missing.
-    #[arg(long)]
-    dry_run: bool,
     /// Write the database that an earlier run has recovered to standard output, as a tar archive.
-    #[arg(long, conflicts_with_all = ["backup", "members", "old_protections", "dry_run", "receive"])]
+    #[arg(long, conflicts_with_all = ["backup", "members", "old_protections", "dry_run", "json", "receive"])]
     send: bool,
     /// Read the output of --send from standard input, and make it the database of the member with this ID. Creates myid.
     #[arg(long, value_name = "ID", conflicts_with_all = ["backup", "members", "dry_run"])]
@@ -76,6 +75,8 @@ pub struct RecoverArgs {
     /// Do not ask for confirmation. With --receive: replace this member's database even if it is newer, or of another ensemble.
     #[arg(long)]
     yes: bool,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 /// One surviving data directory.
@@ -110,15 +111,16 @@ impl Survivor {
 pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     keep_files_private();
     let interrupt = Interrupt::listen()?;
+    let mut narration = Narration::new(args.change.format()?);
     if args.send || args.receive.is_some() {
         let Ok([target]) = <[_; 1]>::try_from(args.survivors.targets_with_id(args.receive)?) else {
             bail!("--send and --receive take one --config or one --data-dir")
         };
-        match args.receive {
-            Some(id) => hand_out::receive(target, Sid(id), args, &interrupt)?,
-            None => hand_out::send(&target, &interrupt)?,
-        }
-        return Ok(ExitCode::SUCCESS);
+        let Some(id) = args.receive else {
+            return hand_out::send(&target, &interrupt).map(|()| ExitCode::SUCCESS);
+        };
+        let outcome = hand_out::receive(target, Sid(id), args, &mut narration, &interrupt)?;
+        return narration.finish(outcome);
     }
     let named = parse_members(&args.members)?;
     let mut survivors = Vec::new();
@@ -141,7 +143,7 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         }
     }
     for survivor in &survivors {
-        print_text(&survivor.describe());
+        narration.say(&survivor.describe());
     }
     let Some(newest) = survivors.iter().max_by_key(|survivor| survivor.data.rank()) else {
         bail!("specify the directories of the surviving members")
@@ -153,59 +155,81 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     };
     let backup = args.backup.as_ref().map(find_backup).transpose()?;
     if let Some(backup) = &backup {
-        print_text(&backup.describe());
+        narration.say(&backup.describe());
         backup.check_history(&disk, newest.data_dir(), newest.data.zxid, &interrupt)?;
     }
-    print_text(&left_out_earlier(newest, backup.as_ref(), &survivors)?);
+    narration.say(&left_out_earlier(newest, backup.as_ref(), &survivors)?);
     // A backup has only committed txns, so one that goes further has everything that the survivor has acknowledged.
     let backup = backup.filter(|backup| newest.data.lacks(backup.last_zxid()));
-    print_text(&what_is_kept(newest, backup.as_ref(), &survivors));
-    print_text(&backup_advice(newest, backup.as_ref(), &survivors, args.backup.is_some()));
+    narration.say(&what_is_kept(newest, backup.as_ref(), &survivors));
+    narration.say(&backup_advice(newest, backup.as_ref(), &survivors, args.backup.is_some()));
     let (source, data_dir): (&dyn Disk, _) = match &backup {
         Some(backup) => (&backup.disk, None),
         None => (&disk, Some(newest.data_dir())),
     };
+    let targets: Vec<_> = survivors.iter().map(|survivor| survivor.target.clone()).collect();
+    // Only one database is in memory at a time.
+    let unused: Option<Vec<_>> = targets.iter().map(|target| UnusedDatabase::of_target(target, &interrupt)).collect();
     let mut database = load_latest(source, data_dir, &interrupt)?;
     let all = survivors.iter().map(|survivor| &survivor.data);
     let new = newest.data.plan_recovery(database.last_zxid(), all).context("this history has used up all epochs")?;
-    let targets: Vec<_> = survivors.iter().map(|survivor| survivor.target.clone()).collect();
     let in_data = members_in(&database);
     let has_version = in_data.as_ref().is_some_and(|members| members.version() > 0);
     let configured = targets
         .iter()
         .filter(|target| !(target.is_template && has_version))
         .filter_map(|target| target.members.as_ref());
-    let members = recovered_members(named, configured.clone(), in_data.as_ref(), new.zxid);
+    let members = recovered_members(named.clone(), configured.clone(), in_data.as_ref(), new.zxid);
+    let members_if_repeated = recovered_members(named, configured.clone(), in_data.as_ref(), newest.data.zxid);
     if let Some(members) = &members {
-        print_text(&describe(members, in_data.as_ref()));
+        narration.say(&describe(members, in_data.as_ref()));
         // Static members are in no snapshot, and the files may have been edited already.
         let recorded = EnsembleRecord::load(&disk)?.unwrap_or_default().configurations;
         let earlier = configured.chain(&in_data).chain(recorded.last());
-        print_text(&warn_of_left_out(members, earlier.clone()));
+        narration.say(&warn_of_left_out(members, earlier.clone()));
         if !args.members.is_empty() {
-            print_text(&warn_of_missing_ports(members, earlier));
+            narration.say(&warn_of_missing_ports(members, earlier));
         }
     }
     let mut found = NewestProtections::default();
     found.read_source(source, &database);
     found.read_copies(&targets);
     let (protections, changes) = found.compare(&database, Kinship::SameEnsemble, !args.old_protections);
-    print_text(&changes);
-    print_text(SESSIONS_END);
-    if args.dry_run {
-        return Ok(ExitCode::SUCCESS);
+    narration.say(&changes);
+    narration.say(SESSIONS_END);
+    let last_txn = backup.as_ref().map_or(newest.data.last_txn, LatestBackup::last_zxid);
+    let known = survivors.iter().map(|survivor| survivor.data.known).max().unwrap_or_default();
+    let fields = json!({
+        "source": backup.as_ref().map_or_else(|| newest.data_dir().display().to_string(), |backup| backup.address.clone()),
+        "last_zxid": last_txn.to_string(),
+        "known_zxid": known.max(last_txn).to_string(),
+        "entries": members.as_ref().map(entries).unwrap_or_default(),
+        "old_files": [],
+    });
+    let next_steps = hand_out::next_steps(&newest.target, &targets, members.as_ref(), args)?;
+    let new = NewDatabase { members, protections, ..new };
+    // A restore leaves no record of the committed txns, so a recovery after it has something to write.
+    let is_committed = survivors.iter().all(|survivor| survivor.data.known == last_txn);
+    if is_committed && let Some(unused) = unused {
+        let repeated = NewDatabase { zxid: newest.data.zxid, members: members_if_repeated, ..new.clone() };
+        let planned = UnusedDatabase::planned(&database, last_txn, &repeated);
+        if unused.iter().all(|unused| *unused == planned) {
+            let message = format!("Nothing to change: this database is recovered already\n{next_steps}");
+            return narration.finish(Outcome::new(false, message).with(&fields));
+        }
+    }
+    if args.change.dry_run {
+        return narration.finish(Outcome::new(true, "").with(&fields));
     }
     if !args.yes && !confirm()? {
-        print_text("nothing was changed\n");
-        return Ok(ExitCode::FAILURE);
+        return narration
+            .finish(Outcome::new(false, "nothing was changed").failing(1, "the recovery was not confirmed"));
     }
-    let next_steps = hand_out::next_steps(&newest.target, &targets, members.as_ref(), args)?;
-    let kept = write_to_all(&targets, &mut database, &NewDatabase { members, protections, ..new }, &interrupt)?;
-    for old in kept {
-        print_text(&format!("the old files are in {old}\n"));
+    let kept = write_to_all(&targets, &mut database, &new, &interrupt)?;
+    for old in &kept {
+        narration.say(&format!("the old files are in {old}\n"));
     }
-    print_text(&next_steps);
-    Ok(ExitCode::SUCCESS)
+    narration.finish(Outcome::new(true, next_steps).with(&fields).with(&json!({ "old_files": kept })))
 }
 
 /// Names the survivors and backups with txns that an earlier recovery has left out. Fails if the latest backup is among them,

@@ -12,6 +12,7 @@ mod operators;
 mod protections;
 mod restored_point;
 mod target;
+mod unused_database;
 
 use std::io::{self, ErrorKind};
 use std::process::ExitCode;
@@ -19,9 +20,9 @@ use std::process::ExitCode;
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
 pub(crate) use protections::NewestProtections;
-pub(crate) use target::{
-    RestoreTarget, SESSIONS_END, TargetArgs, give_to_owner, lock, put_in_place, refuse_existing, write_to_all,
-};
+use serde_json::json;
+pub(crate) use target::{RestoreTarget, SESSIONS_END, TargetArgs, give_to_owner, lock, put_in_place, write_to_all};
+pub(crate) use unused_database::UnusedDatabase;
 use zkd_core::database::auth::Kinship;
 use zkd_core::database::pipeline::Database;
 use zkd_core::database::storage::read_until::ReadDatabase;
@@ -31,12 +32,14 @@ use zkd_core::files::new_database::{NewDatabase, members_in};
 use zkd_core::files::restore::{Existing, plan_restore};
 use zkd_io::disk::VERSION_DIR;
 use zkd_io::terminal::interrupt::Interrupt;
+use zkd_io::terminal::print_error_line;
 use zkd_io::terminal::safe_text::Safe;
-use zkd_io::terminal::{print_error_line, print_text};
 use zkd_server::process::keep_files_private;
 
 use self::operators::Operators;
 use self::restored_point::RestoredPoint;
+use self::target::refuse_existing;
+use crate::common::contract::{ChangeArgs, Narration, Outcome};
 use crate::common::load::load_database;
 use crate::common::offline::{LogPosition, PointInTime, PointInTimeError, find_position, zoned_time};
 use crate::common::point_in_time_args::PointInTimeArgs;
@@ -49,7 +52,7 @@ use crate::common::watched_disk::watch_disk;
 #[command(after_help = "\
     Stop the servers first. All members of an ensemble need the same database: specify all their configuration files, or run \
     the command that it prints on the other hosts. The old files are kept in version-2.before-DATE. All sessions end, and \
-    their ephemeral znodes are deleted.\n\n\
+    their ephemeral znodes are deleted. A server that already has this database, and has not used it yet, is left as it is.\n\n\
     Without --time, --zxid, --before or --before-delete, the latest state in SOURCE is restored. A point that may lie in a \
     gap between backups or after their end is refused; zkd backup list shows what is available. SOURCE can also be the folder of a \
     single backup.")]
@@ -70,21 +73,24 @@ pub struct RestoreArgs {
     /// target for a copy such as staging. By default, the members' addresses decide.
     #[arg(long, value_name = "WHOSE", conflicts_with = "old_protections")]
     operators: Option<Operators>,
-    /// Only report what would be restored.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     keep_files_private();
     let interrupt = Interrupt::listen()?;
-    let mut targets = Vec::new();
-    for target in args.target.targets()? {
-        let existing = target.existing()?;
-        targets.push((target, existing));
-    }
-    if !args.force && !args.dry_run {
-        refuse_existing(&targets)?;
+    let mut narration = Narration::new(args.change.format()?);
+    let dry_run = args.change.dry_run;
+    let targets = args.target.targets()?;
+    let existing = targets.iter().map(RestoreTarget::existing).collect::<anyhow::Result<Vec<_>>>()?;
+    let unused: Vec<_> = targets.iter().map(|target| UnusedDatabase::of_target(target, &interrupt)).collect();
+    let may_replace = args.force || dry_run;
+    // An unused database may be the requested one, which is known only when the source has been read.
+    for ((target, existing), unused) in targets.iter().zip(&existing).zip(&unused) {
+        if !may_replace && unused.is_none() {
+            refuse_existing(target, existing)?;
+        }
     }
     let point = args.point.point();
     if let Some(absent) = args.source.absent_log()
@@ -101,7 +107,6 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     let source = args.source.open_at(&point)?;
     let disk = watch_disk(&*source, "reading", &interrupt);
     let found = find_position(&disk, &point).map_err(|error| advise_on_damage(error.into()))?;
-    let (targets, existing): (Vec<_>, Vec<_>) = targets.into_iter().unzip();
     // Only one database is in memory at a time.
     let mut newest = NewestProtections::default();
     if point != PointInTime::Latest
@@ -117,8 +122,8 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     if point == PointInTime::Latest {
         newest.read_source(&*source, &database);
     }
-    print_text(&describe(&point, &found, &database, &read));
-    print_text(&restored.describe());
+    narration.say(&describe(&point, &found, &database, &read));
+    narration.say(&restored.describe());
     let mut source_epoch = Existing::of(&*args.source.open_names()?)?.epoch;
     if let Some(catalog) = args.source.catalog.get() {
         for folder in &catalog.unreadable {
@@ -142,33 +147,53 @@ pub fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         }
     }
     let (protections, changes) = newest.compare(&database, kinship, !args.old_protections);
-    print_text(&changes);
-    print_text(SESSIONS_END);
+    narration.say(&changes);
+    narration.say(SESSIONS_END);
+    let new = NewDatabase { protections, ..new };
+    let has_unused = unused.iter().any(Option::is_some);
+    let planned = has_unused.then(|| UnusedDatabase::planned(&database, read.last_zxid, &new));
+    let mut outdated = Vec::new();
+    for ((target, existing), unused) in targets.iter().zip(&existing).zip(&unused) {
+        if unused.is_some() && *unused == planned {
+            narration.say(&format!("{} has this database already\n", version_dir(target)));
+            continue;
+        }
+        if !may_replace {
+            refuse_existing(target, existing)?;
+        }
+        outdated.push(target.clone());
+    }
     let needs_force = existing.iter().any(|existing| existing.files > 0);
     let command = restored.command(args, operators, needs_force);
-    if args.dry_run {
-        for target in &targets {
-            print_text(&format!("would be written to {}\n", target.directories.data_dir.join(VERSION_DIR).display()));
+    let written: Vec<_> = outdated.iter().map(version_dir).collect();
+    let mut kept = Vec::new();
+    if dry_run {
+        for directory in &written {
+            narration.say(&format!("would be written to {directory}\n"));
         }
-        print_text(&format!("to restore this point, run:\n  {command}\n"));
-        return Ok(ExitCode::SUCCESS);
+        narration.say(&format!("to restore this point, run:\n  {command}\n"));
+    } else {
+        kept = write_to_all(&outdated, &mut database, &new, &interrupt)?;
+        for directory in &written {
+            narration.say(&format!("written to {directory}\n"));
+        }
+        for old in &kept {
+            narration.say(&format!("the old files are in {old}\n"));
+        }
+        if new.members.as_ref().is_some_and(|members| members.servers().count() > targets.len()) {
+            narration.say(
+                "restore every member to the same point before you start any: if the members that you skip are a majority, \
+                 they go on without the restore, and the restored members refuse to follow them\n",
+            );
+            narration.say(&format!("for each other member, run this with its own paths:\n  {command}\n"));
+        }
     }
-    let has_other_members = new.members.as_ref().is_some_and(|members| members.servers().count() > targets.len());
-    let kept = write_to_all(&targets, &mut database, &NewDatabase { protections, ..new }, &interrupt)?;
-    for target in &targets {
-        print_text(&format!("written to {}\n", target.directories.data_dir.join(VERSION_DIR).display()));
-    }
-    for old in kept {
-        print_text(&format!("the old files are in {old}\n"));
-    }
-    if has_other_members {
-        print_text(
-            "restore every member to the same point before you start any: if the members that you skip are a majority, they \
-             go on without the restore, and the restored members refuse to follow them\n",
-        );
-        print_text(&format!("for each other member, run this with its own paths:\n  {command}\n"));
-    }
-    Ok(ExitCode::SUCCESS)
+    let fields = json!({ "written": written, "old_files": kept, "command": command });
+    narration.finish(Outcome::new(!written.is_empty(), "").with(&restored.fields()).with(&fields))
+}
+
+fn version_dir(target: &RestoreTarget) -> String {
+    target.directories.data_dir.join(VERSION_DIR).display().to_string()
 }
 
 /// The error of the disk, if that is why reading the source has failed.

@@ -38,7 +38,7 @@ fn quotas_of(database: &Database) -> BTreeMap<String, String> {
     database.tree().quotas().map(|(path, limits, _)| (path.to_owned(), limits.to_text())).collect()
 }
 
-fn read_copy(disk: &dyn Disk) -> Option<SavedSettings> {
+pub(super) fn read_copy(disk: &dyn Disk) -> Option<SavedSettings> {
     let Ok(Some(content)) = read_if_exists(disk, Dir::Snapshots, SavedSettings::FILE) else { return None };
     SavedSettings::parse(&content)
 }

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use jiff::Timestamp;
+use serde_json::{Value, json};
 use zkd_core::database::storage::Disk;
 use zkd_core::database::storage::read_until::each_txn;
 use zkd_core::shell_word::quoted;
@@ -67,6 +68,16 @@ impl RestoredPoint {
         };
         let backup = self.backup.as_ref().map(|backup| format!(", from the backup {}", Safe(backup.name())));
         format!("the restore point is transaction {}, {time}{}\n", self.zxid, backup.unwrap_or_default())
+    }
+
+    /// The same for JSON.
+    pub(super) fn fields(&self) -> Value {
+        let time = self.time_ms.and_then(|time_ms| Timestamp::from_millisecond(time_ms).ok());
+        json!({
+            "last_zxid": self.zxid.to_string(),
+            "time": time.map(|time| time.to_string()),
+            "backup": self.backup.as_ref().map(Backup::name),
+        })
     }
 
     /// The command of `args`, with the absolute point, and the `operators` that were chosen: all hosts must choose alike.

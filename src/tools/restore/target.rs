@@ -4,7 +4,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, ensure};
 use clap::Args;
 use jiff::ZonedDateTime;
 use zkd_core::config::SharedSettings;
@@ -188,15 +188,14 @@ pub(crate) fn give_to_owner(path: &Path, like: &Path) -> io::Result<()> {
     give(path)
 }
 
-/// Refuses directories with a database, unless the user has asked to replace it.
-pub(crate) fn refuse_existing(targets: &[(RestoreTarget, Existing)]) -> anyhow::Result<()> {
-    match targets.iter().find(|(_, existing)| existing.files > 0) {
-        None => Ok(()),
-        Some((target, existing)) => bail!(
-            "{} has a database ({} snapshots and logs); nothing was changed; to replace it, stop the server and add --force, which \
-             keeps the old files beside the new ones",
-            target.directories.data_dir.display(),
-            existing.files
-        ),
-    }
+/// Refuses a directory with a database. This is for a user who has not asked to replace it.
+pub(super) fn refuse_existing(target: &RestoreTarget, existing: &Existing) -> anyhow::Result<()> {
+    ensure!(
+        existing.files == 0,
+        "{} has a database ({} snapshots and logs); nothing was changed; to replace it, stop the server and add --force, which \
+         keeps the old files beside the new ones",
+        target.directories.data_dir.display(),
+        existing.files
+    );
+    Ok(())
 }

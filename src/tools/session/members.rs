@@ -55,16 +55,19 @@ pub(super) fn ask_all<'o, A: Action>(
     Ok(MemberResponses { responses, gaps })
 }
 
-/// Finds the member that knows most about a session. Also returns the reasons why it may be connected to another.
+/// The member that knows most about a session, what it knows, and the reasons why the session may be connected to another.
+type FoundSession<'o> = (&'o Member, SessionDetails, Vec<String>);
+
+/// Finds a session. `None`: all members say that there is none.
 ///
 /// # Errors
-/// If no member knows it.
+/// If only a member that could not be asked may know it.
 pub(super) fn find_session<'o>(
     remote: &Remote,
     overview: &'o Overview,
     id: SessionId,
     limit: u64,
-) -> anyhow::Result<(&'o Member, SessionDetails, Vec<String>)> {
+) -> anyhow::Result<Option<FoundSession<'o>>> {
     let members: Vec<_> = overview.members.iter().collect();
     let request = ShowSession { id: Some(id), path: None, limit: Some(UpTo(limit)) };
     let MemberResponses { responses, gaps } = ask_all(remote, &members, |_| request.clone())?;
@@ -75,9 +78,9 @@ pub(super) fn find_session<'o>(
         (!member.serves(), !details.session.connected, details.session.age_ms)
     };
     match responses.into_iter().filter_map(details).min_by_key(rank) {
-        Some((member, details)) if details.session.connected => Ok((member, details, Vec::new())),
-        Some((member, details)) => Ok((member, details, gaps)),
-        None if gaps.is_empty() => bail!("there is no session {id}: it has ended, or the id is wrong"),
+        Some((member, details)) if details.session.connected => Ok(Some((member, details, Vec::new()))),
+        Some((member, details)) => Ok(Some((member, details, gaps))),
+        None if gaps.is_empty() => Ok(None),
         None => bail!("the members that were asked know no session {id}. {}", gaps.join("; ")),
     }
 }

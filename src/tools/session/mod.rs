@@ -6,21 +6,22 @@ mod text;
 use std::collections::HashMap;
 use std::process::ExitCode;
 
-use anyhow::{anyhow, bail};
+use anyhow::{Context, anyhow, bail};
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use zkd_client::admin_api::parameters::{Parameter, UpTo};
 use zkd_client::admin_api::sessions::{
-    IDS_MAX, LIMIT_MAX, LockContender, SessionOrder, ShownSession, parse_session_id,
+    IDS_MAX, LIMIT_MAX, LockContender, SessionIdText, SessionOrder, ShownSession, parse_session_id,
 };
-use zkd_client::admin_api::{EndSession, ListSessions, ShowSession};
+use zkd_client::admin_api::{EndSession, ListSessions, SessionClosed, ShowSession};
 use zkd_core::wire::ids::SessionId;
 use zkd_io::terminal::safe_text::{Safe, json_document};
 use zkd_io::terminal::{print_error_line, print_text};
 
 use self::members::{MemberResponses, ask_all, find_session};
 use crate::common::connect_args::ConnectArgs;
+use crate::common::contract::Outcome;
 use crate::common::remote::{Remote, any_member, member_with_id};
 use crate::common::values;
 
@@ -47,6 +48,8 @@ enum SessionSubcommand {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 AGE is the age of the connection. A session that is connected nowhere is listed as long as it owns ephemerals.
+
+If a member cannot be asked, the others' sessions are listed, and the exit status is 1.
 
 Examples:
   zkd session list --limit 5                 the clients with the most requests per second
@@ -176,7 +179,7 @@ fn list(remote: &Remote, args: &SessionListArgs) -> anyhow::Result<ExitCode> {
 
 fn show_session(remote: &Remote, id: SessionId, limit: u64) -> anyhow::Result<ExitCode> {
     let overview = remote.overview()?;
-    let (_, details, gaps) = find_session(remote, &overview, id, limit)?;
+    let (_, details, gaps) = find_session(remote, &overview, id, limit)?.with_context(|| no_session(id))?;
     print(remote, json!(details), &text::session(&details, gaps.is_empty()), &gaps)
 }
 
@@ -215,16 +218,28 @@ fn show_lock(remote: &Remote, path: &str, limit: u64) -> anyhow::Result<ExitCode
 fn close(remote: &Remote, args: &SessionCloseArgs) -> anyhow::Result<ExitCode> {
     let overview = remote.overview()?;
     // Only its own member can close a local session.
-    let (member, details, gaps) = find_session(remote, &overview, args.id, 1)?;
+    let Some((member, details, gaps)) = find_session(remote, &overview, args.id, 1)? else {
+        let fields = SessionClosed { session: SessionIdText(args.id), ..SessionClosed::default() };
+        return remote
+            .report(Outcome::new(false, format!("Nothing to change: {}.", no_session(args.id))).with(&fields));
+    };
     print_error_line(text::summary(&details.session, gaps.is_empty()));
-    remote.finish(&remote.act(member, &EndSession { id: args.id, dry_run: args.dry_run })?.1)
+    let (_, json) = remote.act(member, &EndSession { id: args.id, dry_run: args.dry_run })?;
+    remote.report(Outcome::of_response(true, &json))
 }
 
-/// Prints a result. `gaps` are the reasons why it may be incomplete.
+fn no_session(id: SessionId) -> String {
+    format!("there is no session {id}: it has ended, or the id is wrong")
+}
+
+/// Prints a result. `gaps` are the reasons why it may be incomplete, in which case the command fails.
 fn print(remote: &Remote, mut document: Value, text: &str, gaps: &[String]) -> anyhow::Result<ExitCode> {
     document["complete"] = gaps.is_empty().into();
     document["incomplete_because"] = gaps.into();
+    if !gaps.is_empty() {
+        document["error"] = format!("the result is incomplete: {}", gaps.join("; ")).into();
+    }
     print_text(&if remote.json { json_document(&document)? } else { text.to_owned() });
     gaps.iter().for_each(|gap| print_error_line(format!("This is incomplete: {}.", Safe(gap))));
-    Ok(ExitCode::SUCCESS)
+    Ok(if gaps.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use serde_json::json;
 use zkd_client::{Client, ClientError, CreateMode, validate};
@@ -13,7 +13,7 @@ use zkd_core::wire::path::{ancestors, split};
 use zkd_core::wire::proto::ErrorCode;
 use zkd_io::terminal::interrupt::{Interrupt, is_interrupted};
 use zkd_io::terminal::safe_text::{Safe, ShortData, json_line};
-use zkd_io::terminal::{INVOCATION_ERROR, print_error_line, print_text, report_error};
+use zkd_io::terminal::{INVOCATION_ERROR, print_error_line, report_error};
 
 use super::compare::{Counts, Difference, ImportTarget, OnConflict, compare};
 use super::connect::{connect, connect_without_chroot, explain};
@@ -25,10 +25,11 @@ use super::import_file::ImportFile;
 use super::live_znode::exists;
 use super::path_below;
 use super::request_size::check_sizes;
-use super::survey::Survey;
+use super::survey::{Steps, Survey};
 use super::write::{Written, write};
 use crate::common::client_ports::ClientPorts;
 use crate::common::connect_args::{ConnectArgs, LOCAL_SERVER};
+use crate::common::contract::{DRY_RUN, Format, Outcome};
 use crate::common::progress::{Progress, Unit};
 use crate::common::remote::Remote;
 use crate::common::values;
@@ -75,6 +76,9 @@ pub struct ImportArgs {
     /// Write nothing, and show what --on-conflict replace would change.
     #[arg(long)]
     diff: bool,
+    /// Make all checks of the import, and count what it would change, but write nothing.
+    #[arg(long, conflicts_with = "diff")]
+    dry_run: bool,
     #[command(flatten)]
     connect: ConnectArgs,
 }
@@ -87,7 +91,7 @@ const CONFLICTS_SHOWN: usize = 10;
 /// Runs `zkd import`.
 pub fn run(args: &ImportArgs) -> anyhow::Result<ExitCode> {
     if !args.connect.names_server() {
-        print_error_line("zkd: specify the ensemble to write to, with --server or ZKD_SERVER");
+        report_error(&anyhow!("specify the ensemble to write to, with --server or ZKD_SERVER"));
         return Ok(ExitCode::from(INVOCATION_ERROR));
     }
     match import(args) {
@@ -142,13 +146,19 @@ impl Import<'_> {
         let import_id = digest_id(credentials.as_bytes());
         let mut lacks_parents = self.in_whole_tree(|client, root| self.check_parents(client, root))?;
         let (mut total, mut fruitless) = (Written::default(), 0);
+        let mut has_changed = false;
         let (counts, counters, deleted) = loop {
             let counts = self.compare()?;
+            // Writes whose responses are lost with a connection are not counted.
+            has_changed |= self.znodes_to_write() > 0;
             if total.znodes == 0 {
                 self.refuse_lower_counters()?;
             }
             let extra = self.find_extra()?;
             let batch_bytes = check_sizes(&mut self.file, &self.survey, &self.target, &import_id)?;
+            if self.args.dry_run {
+                return self.plan(counts, extra.len() as u64);
+            }
             if std::mem::take(&mut lacks_parents) {
                 self.in_whole_tree(|client, root| create_with_ancestors(client, self.lowest_needed(root)))?;
             }
@@ -157,6 +167,7 @@ impl Import<'_> {
                 write(&mut self.file, &self.survey, &self.target, &import_id, batch_bytes, (progress, &self.interrupt));
             total.znodes += written.znodes;
             total.acls += written.acls;
+            has_changed |= written.znodes + written.counters.raised + written.acls > 0 || !extra.is_empty();
             let outcome = outcome.and_then(|()| delete_extra(self.target.client, &extra, &self.interrupt));
             fruitless = if written.znodes + written.counters.raised + written.acls > 0 { 0 } else { fruitless + 1 };
             match outcome {
@@ -182,18 +193,18 @@ impl Import<'_> {
                 counters.refused
             );
         }
-        let kept = if self.args.on_conflict == OnConflict::Skip { counts.different } else { 0 };
+        let kept = self.kept(counts);
+        let outcome = Outcome::new(has_changed, "").with(&json!({
+            "path": self.target.root,
+            "written": total.znodes,
+            "unchanged": counts.same,
+            "kept": kept,
+            "deleted": deleted,
+            "lower_counters": counters.refused,
+            "lower_counters_reason": counters.reason,
+        }));
         if self.remote.json {
-            print_text(&json_line(&json!({
-                "path": self.target.root,
-                "written": total.znodes,
-                "unchanged": counts.same,
-                "kept": kept,
-                "deleted": deleted,
-                "lower_counters": counters.refused,
-                "lower_counters_reason": counters.reason,
-            }))?);
-            return Ok(ExitCode::SUCCESS);
+            return outcome.print(Format::JsonLine);
         }
         let notes = [
             (counts.same, "were there already"),
@@ -212,7 +223,40 @@ impl Import<'_> {
                 Safe(&reason)
             ));
         }
-        Ok(ExitCode::SUCCESS)
+        outcome.print(Format::Text)
+    }
+
+    /// The outcome of a dry run, after the comparison.
+    fn plan(&mut self, counts: Counts, deleted: u64) -> anyhow::Result<ExitCode> {
+        let (root, written, kept) = (self.target.root, self.znodes_to_write(), self.kept(counts));
+        let acls = self.survey.steps.iter().filter(|steps| steps.has(Steps::SET_ACL)).count();
+        let mut changes = Vec::new();
+        changes.extend((written > 0).then(|| format!("write {written} znodes")));
+        changes.extend((acls > 0).then(|| format!("set {acls} ACLs")));
+        changes.extend((deleted > 0).then(|| format!("delete {deleted} znodes")));
+        if changes.is_empty()
+            && first_with_lower_counters(&mut self.file, &self.survey, &self.target, &self.interrupt)?.is_some()
+            && can_raise_counters(self.target.client)?
+        {
+            changes.push("raise versions or sequence numbers".to_owned());
+        }
+        let message = match changes.is_empty() {
+            true => String::new(),
+            false => format!("{DRY_RUN} In {}, this would {}.", Safe(root), changes.join(" and ")),
+        };
+        let fields =
+            json!({ "path": root, "written": written, "unchanged": counts.same, "kept": kept, "deleted": deleted });
+        let format = if self.remote.json { Format::JsonLine } else { Format::Text };
+        Outcome::new(!changes.is_empty(), message).with(&fields).print(format)
+    }
+
+    fn znodes_to_write(&self) -> usize {
+        self.survey.steps.iter().filter(|steps| steps.has(Steps::CREATE) || steps.has(Steps::SET_DATA)).count()
+    }
+
+    /// How many znodes stay although they differ.
+    fn kept(&self, counts: Counts) -> u64 {
+        if self.args.on_conflict == OnConflict::Skip { counts.different } else { 0 }
     }
 
     /// Compares the file with the server, and refuses conflicts if the user wants that.

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use zkd_core::config::{Config, NoteLevel};
 use zkd_io::disk::read_text;
 
-use super::authority::{Authority, CertificateHolder};
+use super::authority::{Authority, CertificateHolder, IssuedCertificate};
 use super::inventory::{CA_DIRECTORY, ClientRecord, Inventory};
 use super::names::{self, join};
 use super::running::RunningEnsemble;
@@ -128,6 +128,11 @@ impl EnsembleDirectory {
         self.now = Timestamp::now().as_second();
     }
 
+    /// Whether a certificate has not expired yet.
+    pub(crate) const fn is_valid(&self, certificate: &IssuedCertificate) -> bool {
+        certificate.expires > self.now
+    }
+
     /// When the first of the CAs expires, in seconds since 1970.
     pub(crate) fn ca_expiry(&self) -> i64 {
         self.server_ca.certificate.expires.min(self.client_ca.certificate.expires)
@@ -230,7 +235,8 @@ impl EnsembleDirectory {
         let name = client.name.clone();
         ensure!(
             self.inventory.clients.iter().all(|other| other.name != name),
-            "the client {name} already has a certificate; to replace it, run `zkd cert renew {name}`"
+            "the client {name} already has a certificate, which is revoked, has expired or is for other options; to replace it, \
+             run `zkd cert renew {name}`"
         );
         self.files.new_directory(&client.directory())?;
         self.files.public(&client.directory(), CLIENT_CFG, &client_cfg(&self.inventory, &client));
@@ -274,6 +280,11 @@ impl EnsembleDirectory {
             self.notes.push(note);
         }
         expires
+    }
+
+    /// The files that [`Self::commit`] writes, below the root.
+    pub(crate) fn changed_files(&self) -> Vec<String> {
+        self.files.paths().chain([join(CA_DIRECTORY, INVENTORY_FILE)]).collect()
     }
 
     /// Writes all changes, the inventory last. Returns it, and prints the notes.

@@ -28,6 +28,9 @@ const LOOPBACK_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Inventory {
     pub(crate) format: u32,
+    /// A hash of the request of `zkd init`, by which that command recognises its repetition. Releases up to 0.6.0 have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) request: Option<String>,
     pub(crate) plain_clients: bool,
     /// The machine of all servers, if they began on a single one. It is taken to be the one that runs the commands.
     pub(crate) only_machine: Option<String>,
@@ -119,6 +122,15 @@ impl ServerRecord {
         text == self.directory
             || text.trim_start_matches("server.").parse() == Ok(self.id)
             || names::host(text).is_ok_and(|host| host == self.host)
+    }
+
+    /// Whether it is the server that a request describes. What the request leaves open may be anything.
+    pub(crate) fn satisfies(&self, request: &ServerRequest) -> bool {
+        self.host == request.host
+            && self.observer == request.observer
+            && request.id.is_none_or(|id| id == self.id)
+            && request.client_port.is_none_or(|port| port == self.ports.client)
+            && request.peer_ports.is_none_or(|ports| ports == (self.ports.quorum, self.ports.election))
     }
 
     fn add_name(&mut self, name: &str) {

@@ -6,6 +6,7 @@ pub(crate) mod directory;
 pub(crate) mod inventory;
 pub(crate) mod mismatch;
 pub(crate) mod names;
+pub(crate) mod outcome;
 pub(crate) mod running;
 pub(crate) mod staging;
 pub(crate) mod steps;

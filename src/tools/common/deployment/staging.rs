@@ -20,7 +20,8 @@ const DIRECTORY_MODE: u32 = 0o700;
 /// Files that wait to be written below one directory, which is locked against other commands.
 pub(crate) struct StagedFiles {
     root: PathBuf,
-    _lock: LockableFile,
+    /// `None` in a dry run, whose directory may not exist.
+    _lock: Option<LockableFile>,
     /// Directories that must not exist yet. Each appears with all its files at once.
     new_directories: Vec<PathBuf>,
     files: Vec<StagedFile>,
@@ -40,7 +41,17 @@ impl StagedFiles {
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             bail!("another zkd command is writing to {}; try again when it has ended", root.display());
         }
-        Ok(Self { root: root.to_owned(), _lock: lock, new_directories: Vec::new(), files: Vec::new() })
+        Ok(Self { _lock: Some(lock), ..Self::for_dry_run(root) })
+    }
+
+    /// Files that will not be written.
+    pub(crate) fn for_dry_run(root: &Path) -> Self {
+        Self { root: root.to_owned(), _lock: None, new_directories: Vec::new(), files: Vec::new() }
+    }
+
+    /// The paths of the files, below the root.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = String> {
+        self.files.iter().map(|file| file.path.display().to_string())
     }
 
     /// Declares a directory as new. Files in any other directory replace those that are there.

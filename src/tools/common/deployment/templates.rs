@@ -53,10 +53,13 @@ pub(crate) fn checked_settings(settings: &[(String, String)]) -> anyhow::Result<
     settings.iter().map(|(key, value)| Ok((key.clone(), values::setting(key, value, context)?))).collect()
 }
 
+/// How many settings [`safeguards`] returns. They are the first of an inventory.
+pub(crate) const SAFEGUARDS: usize = 4;
+
 /// The settings that keep the applications of a new ensemble apart. They are not in the text below, so that a new member of an older
 /// ensemble matches the others.
 pub(crate) fn safeguards(inventory: &Inventory) -> anyhow::Result<Vec<(String, String)>> {
-    let all = [
+    let all: [_; SAFEGUARDS] = [
         ("enforceQuota", "true".to_owned()),
         ("protectQuotasAndRoot", "true".to_owned()),
         (SUPER_PATTERN, inventory.operator_id(Some("*"))),

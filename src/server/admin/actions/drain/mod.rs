@@ -269,7 +269,7 @@ pub(in super::super) async fn resume(call: &ActionCall, ResumeMember { dry_run }
     let (view, name) = (&call.view, own_name(&call.view));
     let was_draining = if dry_run { view.connections.is_draining() } else { end(view) };
     let message = match (was_draining, dry_run) {
-        (false, _) => format!("Nothing was changed: {name} is not draining."),
+        (false, _) => format!("Nothing to change: {name} is not draining."),
         (true, true) => format!("Dry run: nothing was changed. This would end the drain of {name}."),
         (true, false) => {
             format!("The drain has ended: {name} accepts clients again. `zkd rebalance` sends some to it.")
