@@ -10,8 +10,14 @@ pub(super) struct CommandGroup {
 }
 
 pub(super) const GROUPS: [CommandGroup; 7] = [
-    CommandGroup { title: "Commands to set up and run servers", commands: &["init", "migrate", "server", "container"] },
-    CommandGroup { title: "Commands to read and write znodes", commands: &["cli", "export", "import"] },
+    CommandGroup {
+        title: "Commands to set up and run servers",
+        commands: &["init", "migrate", "server", "container", "completion"],
+    },
+    CommandGroup {
+        title: "Commands to read and write znodes",
+        commands: &["get", "put", "ls", "rm", "cli", "export", "import"],
+    },
     CommandGroup {
         title: "Commands to monitor and measure",
         commands: &["status", "console", "top", "trace", "session", "probe", "bench"],
@@ -29,7 +35,7 @@ pub(super) const EXAMPLES: &str = "\
 Examples:
   zkd                             # run a standalone server
   zkd status localhost:2181       # show its health
-  zkd cli create /greeting hello  # write a znode";
+  zkd put /greeting hello         # write a znode";
 
 /// Help texts are wrapped at this column, or at the edge of a narrower terminal.
 pub(super) const WIDTH_MAX: usize = 100;

@@ -1,6 +1,7 @@
 //! The command line: the server by default, tools as subcommands. This module only parses and dispatches.
 
 mod backup_location;
+mod completion;
 #[cfg(test)]
 mod contract_tests;
 mod help;
@@ -19,6 +20,7 @@ use zkd_io::terminal::{INVOCATION_ERROR, exit_code, print_error_line, unless_out
 use zkd_server::hidden_settings;
 use zkd_tools::apache::{container, script, script_names, shell};
 use zkd_tools::common::contract::{conclude, print_json_error, wants_json};
+use zkd_tools::transfer::znodes::{get, ls, put, rm};
 use zkd_tools::{
     access, app, backup, bench, cert, config, console, init, leader, log, member, migrate, probe, rebalance, recover,
     reload, restore, session, snapshot, status, top, trace, transfer,
@@ -85,6 +87,14 @@ enum Tool {
     Reload(reload::ReloadArgs),
     /// Run a liveness or readiness probe, for Kubernetes or Docker.
     Probe(probe::ProbeArgs),
+    /// Print the data of a znode.
+    Get(get::GetArgs),
+    /// Create a znode, or replace its data.
+    Put(put::PutArgs),
+    /// List the children of a znode, or its whole subtree.
+    Ls(ls::LsArgs),
+    /// Delete a znode, or its whole subtree.
+    Rm(rm::RmArgs),
     /// Run commands on a server, like zkCli.sh.
     Cli(shell::ShellArgs),
     /// Back up a running ensemble to a directory or an S3 bucket, once or continuously.
@@ -109,6 +119,8 @@ enum Tool {
     Migrate(migrate::MigrateArgs),
     /// Measure throughput, latency and resource use of any ZooKeeper server.
     Bench(Box<bench::BenchArgs>),
+    /// Print the script that lets a shell complete zkd's commands.
+    Completion(completion::CompletionArgs),
     /// Write man pages and shell completions into a directory.
     #[command(hide = true)]
     Manual(manual::ManualArgs),
@@ -201,7 +213,7 @@ fn explain_unknown_command(parsed: &Result<Cli, clap::Error>) -> Option<String> 
         {
             TypedWord { word, arguments: &[], may_be_file: true }
         }
-        // `zkd ls -R /` fails at an option that the command which was meant does have.
+        // `zkd create -e /a` fails at an option that the command which was meant does have.
         Err(_) => TypedWord { word: first, arguments: rest, may_be_file: true },
     };
     unknown_command::explain(&typed)
@@ -224,6 +236,10 @@ fn run_tool(tool: Tool) -> ExitCode {
         Tool::Rebalance(args) => exit_code(rebalance::run(&args)),
         Tool::Reload(args) => exit_code(reload::run(&args)),
         Tool::Probe(args) => exit_code(probe::run(&args)),
+        Tool::Get(args) => exit_code(get::run(&args)),
+        Tool::Put(args) => exit_code(put::run(&args)),
+        Tool::Ls(args) => exit_code(ls::run(&args)),
+        Tool::Rm(args) => exit_code(rm::run(&args)),
         Tool::Cli(args) => shell::run(&args.words),
         Tool::Backup(args) => exit_code(backup::run(&args)),
         Tool::Restore(args) => exit_code(restore::run(&args)),
@@ -239,6 +255,7 @@ fn run_tool(tool: Tool) -> ExitCode {
         Tool::Container(args) => container::run(&args.command),
         Tool::Migrate(args) => migrate::run(&args),
         Tool::Bench(args) => exit_code(bench::run(&args).map(|()| ExitCode::SUCCESS)),
+        Tool::Completion(args) => completion::run(&args),
         Tool::Manual(args) => exit_code(manual::run(&args).map(|()| ExitCode::SUCCESS)),
     }
 }

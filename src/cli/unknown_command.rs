@@ -1,4 +1,4 @@
-//! Names the command that was meant by a word that zkd does not have, such as `get`, `start`, `ruok` or `staus`. It runs nothing.
+//! Names the command that was meant by a word that zkd does not have, such as `create`, `start`, `ruok` or `staus`. It runs nothing.
 //!
 //! Without this, the word would be taken for a server's configuration file or client port.
 
@@ -23,7 +23,7 @@ const OTHER_NAMES: [(&str, &str); 11] = [
     ("zkcli.sh", "zkd cli"),
     ("zkserver", "zkd server"),
     ("zkserver.sh", "zkd server"),
-    ("rm", "zkd cli delete"),
+    ("del", "zkd rm"),
     // zkCli.sh had these two until Apache 3.5.
     ("rmr", "zkd cli deleteall"),
     ("ls2", "zkd cli ls -s"),
@@ -209,13 +209,13 @@ mod tests {
     #[test]
     fn the_command_that_was_meant_is_named() {
         for (line, meant) in [
-            ("get /a", "`zkd cli get /a`?"),
+            ("delete /a", "`zkd cli delete /a`?"),
             ("getacl /a", "`zkd cli getAcl /a`?"),
             ("craete /a it's", r"`zkd cli create /a 'it'\''s'`?"),
             ("set /a ", "`zkd cli set /a ''`?"),
             ("stat /a", "`zkd cli stat /a`?"),
             ("addauth digest ann:secret", "`zkd cli`?"),
-            ("rm /a", "`zkd cli delete`?"),
+            ("del /a", "`zkd rm`?"),
             ("version", "`zkd --version`?"),
             ("verison", "`zkd --version`?"),
             ("start", "`zkd server start`? Without a command, `zkd` runs a server in the foreground."),

@@ -1,7 +1,7 @@
 //! zkd's commands, and its replacements for Apache's programs (`apache`). A server uses only one check at its start,
 //! that of a container's volumes.
 //!
-//! Each module is the command of its name, with its options and a function `run`; `transfer` is export and import. The
+//! Each module is the command of its name, with its options and a function `run`; `transfer` is export, import, get, put, ls and rm. The
 //! exceptions are [`apache`], and [`common`], which has what several commands use. Begin with [`status`].
 
 #![expect(missing_docs, reason = "the help describes each command, and clap would print a comment on its options")]

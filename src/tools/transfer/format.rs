@@ -244,7 +244,7 @@ fn write_line(line: &impl Serialize, out: &mut impl Write) -> io::Result<()> {
 }
 
 /// The data as text, if people can read and edit it: without control characters except for tabs and line ends.
-fn readable_text(data: &[u8]) -> Option<&str> {
+pub(super) fn readable_text(data: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(data).ok()?;
     let is_readable = |letter: char| !letter.is_control() || matches!(letter, '\n' | '\r' | '\t');
     text.chars().all(is_readable).then_some(text)

@@ -7,22 +7,21 @@ use std::process::ExitCode;
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use serde_json::json;
-use zkd_client::{Client, ClientError, CreateMode, validate};
+use zkd_client::{Client, ClientError, validate};
 use zkd_core::database::auth::digest_id;
-use zkd_core::wire::path::{ancestors, split};
-use zkd_core::wire::proto::ErrorCode;
+use zkd_core::wire::path::split;
 use zkd_io::terminal::interrupt::{Interrupt, is_interrupted};
 use zkd_io::terminal::safe_text::{Safe, ShortData, json_line};
 use zkd_io::terminal::{INVOCATION_ERROR, print_error_line, report_error};
 
 use super::compare::{Counts, Difference, ImportTarget, OnConflict, compare};
-use super::connect::{connect, connect_without_chroot, explain};
+use super::connect::{connect, connect_without_chroot};
 use super::counters::{can_raise_counters, first_with_lower_counters};
 use super::export::is_closed_pipe;
 use super::extra::{delete_extra, find_extra};
 use super::identities::{IMPORT_USER, SessionIdentities};
 use super::import_file::ImportFile;
-use super::live_znode::exists;
+use super::live_znode::{create_with_ancestors, exists};
 use super::path_below;
 use super::request_size::check_sizes;
 use super::survey::{Steps, Survey};
@@ -395,17 +394,6 @@ impl Import<'_> {
         }
         Ok(is_missing)
     }
-}
-
-fn create_with_ancestors(client: &Client, path: &str) -> anyhow::Result<()> {
-    let mut missing: Vec<_> = std::iter::once(path).chain(ancestors(path)).filter(|path| *path != "/").collect();
-    while let Some(path) = missing.pop() {
-        match client.create(path, None, CreateMode::Persistent).wait() {
-            Err(error) if !error.is(ErrorCode::NODE_EXISTS) => return Err(explain(client, error)),
-            _ => {}
-        }
-    }
-    Ok(())
 }
 
 fn is_lost(error: &anyhow::Error) -> bool {

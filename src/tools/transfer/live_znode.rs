@@ -1,8 +1,9 @@
-//! Reads znodes from a running server, many at a time.
+//! Reads znodes from a running server, many at a time, and creates missing parents.
 
 use zkd_client::tree::ZnodeReader;
-use zkd_client::{Client, ClientError, Pending, Watch};
+use zkd_client::{Client, ClientError, CreateMode, Pending, Watch};
 use zkd_core::database::tree::{TtlEncoding, ZnodeOwner};
+use zkd_core::wire::path::ancestors;
 use zkd_core::wire::proto::{Acl, ErrorCode, OPEN_ACL, Stat};
 
 use super::connect::explain;
@@ -107,4 +108,25 @@ pub(super) fn exists(client: &Client, path: &str) -> anyhow::Result<bool> {
         Err(error) if error.is(ErrorCode::NO_AUTH) => Ok(true),
         Err(error) => Err(explain(client, error)),
     }
+}
+
+/// Creates an empty znode and its ancestors, unless they exist. Those that do may have ACLs that would refuse the attempt.
+///
+/// # Errors
+/// If the server refuses one.
+pub(super) fn create_with_ancestors(client: &Client, path: &str) -> anyhow::Result<()> {
+    let mut missing = Vec::new();
+    for path in std::iter::once(path).chain(ancestors(path)) {
+        if path == "/" || exists(client, path)? {
+            break;
+        }
+        missing.push(path);
+    }
+    while let Some(path) = missing.pop() {
+        match client.create(path, None, CreateMode::Persistent).wait() {
+            Err(error) if !error.is(ErrorCode::NODE_EXISTS) => return Err(explain(client, error)),
+            _ => {}
+        }
+    }
+    Ok(())
 }

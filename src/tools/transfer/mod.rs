@@ -1,4 +1,5 @@
-//! `zkd export` and `zkd import`: a subtree as JSON Lines that people can read and edit.
+//! `zkd export` and `zkd import`: a subtree as JSON Lines that people can read and edit. [`znodes`] has the commands for single
+//! znodes, which connect in the same way.
 //!
 //! An export reads a running server through the client protocol, or the files of a server or a backup. An import writes through the
 //! client protocol only, so that it works with every server. It goes through its file several times instead of keeping it in memory:
@@ -24,6 +25,7 @@ mod request_size;
 mod server_kind;
 mod survey;
 mod write;
+pub mod znodes;
 
 pub use export::{ExportArgs, run as export};
 pub use import::{ImportArgs, run as import};

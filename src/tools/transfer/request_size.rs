@@ -18,7 +18,7 @@ use super::write::{BATCH_BYTES, ImportChange};
 /// No server works with a lower limit, so shorter requests are not tried.
 const ALWAYS_ACCEPTED_BYTES: usize = 1024;
 /// The longest request that the client sends, without its length field.
-const CLIENT_BYTES_MAX: usize = (64 << 20) - 4;
+pub(super) const CLIENT_BYTES_MAX: usize = (64 << 20) - 4;
 /// The bytes of an `exists` request besides its path.
 const EXISTS_BYTES: usize = 13;
 /// More than a request needs for a znode besides the path, the data and the file's ACL.
