@@ -39,9 +39,9 @@ impl MetricFamily {
     }
 }
 
-/// The text that Prometheus reads: only the samples `wanted`, or all if it is empty.
-pub(super) fn scrape(view: &ServerView, wanted: &[String]) -> String {
-    let values = MeasuredValues::measure(view, &PathReader::Operator);
+/// The text that Prometheus reads: only the samples `wanted`, or all if it is empty. It names only znodes that `reader` may know.
+pub(super) fn scrape(view: &ServerView, reader: &PathReader, wanted: &[String]) -> String {
+    let values = MeasuredValues::measure(view, reader);
     let mut out = String::new();
     for mut family in families(view, &values) {
         let name = family.name;

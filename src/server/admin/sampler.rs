@@ -31,9 +31,7 @@ pub fn start_history(view: ServerView) -> io::Result<()> {
                     view.metrics.observe(AdvancedSummary::jvm_pause_time_ms, late.as_millis() as u64);
                 }
             }
-            if view.settings.get().prometheus.enabled {
-                view.metrics.begin_period();
-            }
+            view.metrics.begin_period();
         }
     };
     thread::Builder::new().name("history".to_owned()).spawn(take_samples).map(drop)

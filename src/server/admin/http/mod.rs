@@ -32,6 +32,7 @@ use zkd_io::security::tls::TlsMode;
 
 use self::content::Content;
 use self::port::{Caller, HttpHandler, HttpPort, not_allowed, not_found, reply};
+use super::path_reader::PathReader;
 use super::prometheus::scrape;
 use super::view::ServerView;
 
@@ -46,6 +47,7 @@ pub struct HttpError {
     pub source: io::Error,
 }
 
+const METRICS_PATH: &str = "/metrics";
 /// The idle timeout of the metrics port, as in Apache.
 const METRICS_IDLE: Duration = Duration::from_secs(30);
 
@@ -85,19 +87,24 @@ struct MetricsService {
 
 impl HttpHandler for MetricsService {
     async fn answer(&self, request: Request<Incoming>, _: Caller) -> Response<Content> {
-        const KIND: &str = "text/plain; version=0.0.4; charset=utf-8";
         if request.method() == Method::TRACE {
             return reply(StatusCode::FORBIDDEN, None, "");
         }
-        if request.uri().path() != "/metrics" {
+        if request.uri().path() != METRICS_PATH {
             return not_found();
         }
-        if ![Method::GET, Method::HEAD, Method::POST].contains(request.method()) {
-            return not_allowed("GET, HEAD, POST");
-        }
-        let query = request.uri().query().unwrap_or_default();
-        let wanted = form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key == "name[]");
-        let wanted: Vec<_> = wanted.map(|(_, name)| name.into_owned()).collect();
-        reply(StatusCode::OK, Some(KIND), scrape(&self.view, &wanted))
+        metrics(&self.view, &PathReader::Operator, &request)
     }
+}
+
+/// Responds to a scrape, on the metrics port or on the admin port.
+fn metrics(view: &ServerView, reader: &PathReader, request: &Request<Incoming>) -> Response<Content> {
+    const KIND: &str = "text/plain; version=0.0.4; charset=utf-8";
+    if ![Method::GET, Method::HEAD, Method::POST].contains(request.method()) {
+        return not_allowed("GET, HEAD, POST");
+    }
+    let query = request.uri().query().unwrap_or_default();
+    let wanted = form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key == "name[]");
+    let wanted: Vec<_> = wanted.map(|(_, name)| name.into_owned()).collect();
+    reply(StatusCode::OK, Some(KIND), scrape(view, reader, &wanted))
 }

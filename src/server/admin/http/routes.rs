@@ -1,6 +1,6 @@
 //! The table of all routes of the admin server and the console. Commands with a four-letter word use the same functions.
 //!
-//! Only the probes, the list of commands and the console's files are served without it.
+//! Only the probes, the metrics, the list of commands and the console's files are served without it.
 
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -32,7 +32,7 @@ use super::content::Content;
 use super::port::{Caller, HttpHandler, HttpPort, not_allowed, not_found, parameter, reply};
 use super::rights::{Proof, Visitor};
 use super::routes::{AdminRoute, HttpCall, HttpResult, Methods, ROUTES, RouteHandler};
-use super::{HttpError, actions, probes};
+use super::{HttpError, METRICS_PATH, actions, metrics, probes};
 
 /// The admin server with its open port.
 pub struct AdminServer {
@@ -213,6 +213,10 @@ impl HttpHandler for Admin {
         if path.starts_with("/console/") || path == "/" && !self.config.command_url.is_empty() {
             return console::answer(self, request, &caller).await;
         }
+        // Unlike `monitor`, this also responds without a leader: the alerts must tell that from a server that is down.
+        if path == METRICS_PATH && self.config.command_url != METRICS_PATH {
+            return metrics(&self.view, &self.visitor(&request, &caller).await.path_reader(), &request);
+        }
         let name = match request.uri().path().strip_prefix(&self.config.command_url) {
             Some("" | "/") => None,
             Some(rest) if rest.starts_with('/') => Some(decode(&rest[1..])),
@@ -246,10 +250,14 @@ impl Admin {
         let Some(route) = AdminRoute::find(name, false) else {
             return error(StatusCode::OK, name, &format!("Unknown command: {name}"));
         };
+        let visitor = self.visitor(&request, caller).await;
+        self.run(route, &visitor, request).await.unwrap_or_else(|failure| error(failure.status, name, &failure.text))
+    }
+
+    async fn visitor(&self, request: &Request<Incoming>, caller: &Caller) -> Visitor {
         let header =
             request.headers().get(AUTHORIZATION).map(|header| String::from_utf8_lossy(header.as_bytes()).into());
-        let visitor = Visitor::new(&self.view, Proof { caller: caller.clone(), header }).await;
-        self.run(route, &visitor, request).await.unwrap_or_else(|failure| error(failure.status, name, &failure.text))
+        Visitor::new(&self.view, Proof { caller: caller.clone(), header }).await
     }
 
     /// As in Apache, rights are checked before the method.
