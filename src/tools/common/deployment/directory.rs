@@ -14,11 +14,12 @@ use zkd_core::config::{Config, NoteLevel};
 use zkd_io::disk::read_text;
 
 use super::authority::{Authority, CertificateHolder, IssuedCertificate};
+use super::install_script::{INSTALL_SCRIPT, install_script};
 use super::inventory::{CA_DIRECTORY, ClientRecord, Inventory};
 use super::names::{self, join};
 use super::running::RunningEnsemble;
 use super::staging::StagedFiles;
-use super::steps::{INSTALL_SCRIPT, install_script, print_note, show_expiry};
+use super::steps::{print_note, show_expiry};
 use super::templates::{
     CA_PEM, CLIENT_CAS_PEM, CLIENT_CFG, CLIENT_PEM, SERVER_PEM, client_cfg, with_current_servers,
     with_running_ensemble, zoo_cfg,

@@ -3,6 +3,7 @@
 
 pub(crate) mod authority;
 pub(crate) mod directory;
+mod install_script;
 pub(crate) mod inventory;
 pub(crate) mod mismatch;
 pub(crate) mod names;

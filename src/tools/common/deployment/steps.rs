@@ -7,13 +7,10 @@ use zkd_core::shell_word::quoted;
 use zkd_io::terminal::print_error_line;
 use zkd_io::terminal::safe_text::Safe;
 
-use super::inventory::{Inventory, SERVICE_INSTALL_DIR, ServerRecord};
+use super::install_script::{INSTALL, INSTALL_SCRIPT};
+use super::inventory::{Inventory, ServerRecord};
 use super::names::{bracketed, join};
 use super::templates::CLIENT_CFG;
-
-/// The service of the Debian package and of conf/zkd.service runs as this user.
-const INSTALL: &str = "sudo install -o zookeeper -g zookeeper";
-pub(crate) const INSTALL_SCRIPT: &str = "install.sh";
 
 /// Numbered steps, each with its commands.
 #[derive(Debug, Default)]
@@ -95,58 +92,6 @@ fn copy_to_host(server: &ServerRecord, all: &[&ServerRecord], root: &str) -> (St
     let (host, target) = (quoted(&server.host), quoted(&format!("{}:{copy}", bracketed(&server.host))));
     // If an earlier copy is still there, scp puts the new one inside it.
     (format!("ssh {host} rm -rf {copy} && scp -rp {} {target}", quoted(&join(root, &server.directory))), copy)
-}
-
-pub(crate) fn install_script(server: &ServerRecord) -> String {
-    let (installed, data) = (quoted(&server.install_dir), quoted(&server.data_dir));
-    let start = match &*server.install_dir {
-        SERVICE_INSTALL_DIR => "sudo systemctl enable zkd\nsudo systemctl restart zkd".to_owned(),
-        _ => start_without_service(server.id, &installed, &data),
-    };
-    let (id, myid) = (server.id, if server.has_data_inside() { "data/myid" } else { "myid" });
-    format!(
-        "#!/bin/sh
-# Installs the files of server {id} from this directory, and starts zkd.
-set -eu
-cd \"$(dirname \"$0\")\"
-# root needs no sudo.
-command -v sudo >/dev/null && as_user=sudo || {{ as_user=runuser; sudo() {{ \"$@\"; }}; }}
-{INSTALL} -d {installed}
-{INSTALL} -m 600 --backup=numbered zoo.cfg ./*.pem {installed}
-{INSTALL} -m 750 -d {data}
-{INSTALL} -m 644 {myid} {data}
-{start}
-"
-    )
-}
-
-/// Starts a server so that it outlasts the terminal and the login, and fails if it does not start. systemd may kill whatever a login
-/// leaves behind (`KillUserProcesses`), so there it becomes a transient service.
-fn start_without_service(id: i64, installed: &str, data: &str) -> String {
-    format!(
-        r#"cd /
-# On some systems, sudo does not search /usr/local/bin.
-zkd=$(PATH=$PATH:/usr/local/bin; command -v zkd) || zkd=zkd
-if [ -d /run/systemd/system ]; then
-    sudo systemctl stop zkd-{id} 2>/dev/null || true
-    sudo systemd-run --quiet --collect --unit zkd-{id} --uid zookeeper -p Type=notify -p Restart=always -p RestartSec=5 \
-        -p RestartPreventExitStatus=16 -p LogRateLimitIntervalSec=1s -p LogRateLimitBurst=10000000 \
-        "$zkd" --config {installed}/zoo.cfg
-    echo "Server {id} runs as the service zkd-{id} until the next reboot. Its log: journalctl -u zkd-{id}"
-else
-    # The log also has the lines of earlier starts.
-    starts=$(sudo sh -c 'cat "$0"/logs/*.out 2>/dev/null | grep -c "listening for clients"' {installed}) || true
-    $as_user -u zookeeper -- env ZOO_LOG_DIR={installed}/logs "$zkd" server --config {installed} restart ||
-        {{ sudo sh -c 'tail -n 5 "$0"/logs/*.out' {installed} >&2; exit 1; }}
-    # That command watches the server for only a second. With a quiet logLevel, half a minute without an exit has to do.
-    sudo sh -c 'for second in $(seq 30); do
-        grep -qs . "/proc/$(cat "$1/zookeeper_server.pid" || echo none)/cmdline" || {{ tail -n 5 "$0"/logs/*.out >&2; exit 1; }}
-        [ "$(cat "$0"/logs/*.out | grep -c "listening for clients")" -le "$2" ] || break
-        sleep 1
-    done' {installed} {data} "$starts"
-    echo "Server {id} runs until the next reboot. Its log is in" {installed}/logs
-fi"#
-    )
 }
 
 /// The command that makes zkd's commands use the client configuration in this directory.
