@@ -207,6 +207,9 @@ pub struct ConfigReloaded {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SettingList {
     pub settings: Vec<ListedSetting>,
+    /// With `own`: the keys that may differ between members. Releases up to 0.6.0 do not report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub others: Option<Vec<ListedSetting>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

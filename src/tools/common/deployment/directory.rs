@@ -15,8 +15,9 @@ use zkd_io::disk::read_text;
 
 use super::authority::{Authority, CertificateHolder, IssuedCertificate};
 use super::install_script::{INSTALL_SCRIPT, install_script};
-use super::inventory::{CA_DIRECTORY, ClientRecord, Inventory};
-use super::names::{self, join};
+use super::inventory::{CA_DIRECTORY, ClientRecord, Inventory, ServerRecord};
+use super::member_settings::{CompletedFile, MemberSettings};
+use super::names::{self, join, machine};
 use super::running::RunningEnsemble;
 use super::staging::StagedFiles;
 use super::steps::{print_note, show_expiry};
@@ -163,7 +164,7 @@ impl EnsembleDirectory {
         if self.inventory.running.is_none() {
             let members = self.inventory.servers.iter().filter(|server| !server.joins);
             let entries = members.map(|server| server.entry(server.observer)).collect();
-            self.adopt(RunningEnsemble { entries, settings: None });
+            self.adopt(RunningEnsemble { entries, settings: None, others: MemberSettings::default() });
         }
     }
 
@@ -195,7 +196,8 @@ impl EnsembleDirectory {
         self.complete_servers(ids)
     }
 
-    /// Writes everything that these servers need on an empty host. An existing zoo.cfg stays.
+    /// Writes everything that these servers need on an empty host. An existing zoo.cfg stays, and gets the
+    /// members' settings that it lacks.
     pub(crate) fn complete_servers(&mut self, ids: &[i64]) -> anyhow::Result<()> {
         for server in self.inventory.servers_with(ids) {
             let text = zoo_cfg(&self.inventory, server);
@@ -205,7 +207,27 @@ impl EnsembleDirectory {
                 let warnings = config.notes.into_iter().filter(|note| note.level == NoteLevel::Warning);
                 self.notes.extend(warnings.map(|note| note.text));
             }
-            if !Path::new(&self.root).join(&server.directory).join("zoo.cfg").exists() {
+            let file = Path::new(&self.root).join(&server.directory).join("zoo.cfg");
+            let old = match self.files.staged(&server.directory, "zoo.cfg") {
+                Some(staged) => Some(staged.to_owned()),
+                None => file.exists().then(|| read_text(&file)).transpose()?,
+            };
+            let others = self.inventory.running.as_ref().map(|running| running.others.clone()).unwrap_or_default();
+            let is_neighbour =
+                |other: &ServerRecord| other.id != server.id && machine(&other.host) == machine(&server.host);
+            let shares_machine = self.inventory.current_servers().any(is_neighbour);
+            let CompletedFile { text, left_out } =
+                others.complete(old.as_ref().unwrap_or(&text), &text, shares_machine);
+            if !left_out.is_empty() {
+                self.notes.push(format!(
+                    "members have settings that depend on their host or differ among them, so {} lacks them; add those that \
+                     server {} needs: {}",
+                    file.display(),
+                    server.id,
+                    left_out.join(", ")
+                ));
+            }
+            if old.as_ref() != Some(&text) {
                 self.files.secret(&server.directory, "zoo.cfg", Zeroizing::new(text));
             }
             if !self.inventory.is_here(server) {

@@ -5,6 +5,7 @@ pub(crate) mod authority;
 pub(crate) mod directory;
 mod install_script;
 pub(crate) mod inventory;
+mod member_settings;
 pub(crate) mod mismatch;
 pub(crate) mod names;
 pub(crate) mod outcome;

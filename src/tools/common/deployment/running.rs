@@ -14,6 +14,7 @@ use zkd_io::security::tls::ClientTls;
 
 use super::directory::{EnsembleDirectory, SERVER_CA, ca_file, read_inventory};
 use super::inventory::{Inventory, ServerRecord};
+use super::member_settings::MemberSettings;
 use super::mismatch::report_missing_members;
 use super::names;
 use super::steps::print_note;
@@ -28,6 +29,9 @@ pub(crate) struct RunningEnsemble {
     pub(crate) entries: Vec<String>,
     /// The leader's own values of the keys that must match or can be shared. zkd 0.2.0 does not report them.
     pub(crate) settings: Option<Vec<ListedSetting>>,
+    /// The members' other settings.
+    #[serde(default)]
+    pub(crate) others: MemberSettings,
 }
 
 impl RunningEnsemble {
@@ -46,7 +50,11 @@ impl RunningEnsemble {
         let (list, _) = remote.act(leader, &ListMembers {})?;
         let has_settings = leader.info.as_ref().is_some_and(|info| !info.settings.is_empty());
         let settings = has_settings.then(|| remote.act(leader, &ListSettings { own: true })).transpose()?;
+        let members = overview.members.iter().filter(|member| overview.belongs(member) && member.serves());
+        let others: Vec<_> =
+            members.filter_map(|member| remote.act(member, &ListSettings { own: true }).ok()?.0.others).collect();
         Ok(Self {
+            others: MemberSettings::of(&others),
             entries: list.members.into_iter().map(|member| member.entry).collect(),
             settings: settings.map(|(list, _)| list.settings),
         })

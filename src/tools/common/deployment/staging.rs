@@ -49,6 +49,12 @@ impl StagedFiles {
         Self { root: root.to_owned(), _lock: None, new_directories: Vec::new(), files: Vec::new() }
     }
 
+    /// The text that waits to be written to this file.
+    pub(crate) fn staged(&self, directory: &str, name: &str) -> Option<&str> {
+        let path = Path::new(directory).join(name);
+        self.files.iter().find(|file| file.path == path).map(|file| file.text.as_str())
+    }
+
     /// The paths of the files, below the root.
     pub(crate) fn paths(&self) -> impl Iterator<Item = String> {
         self.files.iter().map(|file| file.path.display().to_string())
