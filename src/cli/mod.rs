@@ -11,6 +11,7 @@ mod reference;
 mod serve;
 mod unknown_command;
 
+use std::io;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
@@ -158,11 +159,12 @@ pub(crate) fn main() -> ExitCode {
     match parsed {
         Ok(Cli { tool: Some(tool), .. }) => conclude(run_tool(tool), prints_json),
         Ok(Cli { tool: None, serve }) => serve::run(&serve),
+        Err(help) if !help.use_stderr() => match help.print() {
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => exit_code(Err(error.into())),
+            Ok(()) | Err(_) => ExitCode::SUCCESS,
+        },
         Err(error) => {
             let _closed = error.print();
-            if !error.use_stderr() {
-                return ExitCode::SUCCESS;
-            }
             // The usage follows after an empty line.
             refuse(error.to_string().trim_start_matches("error: ").split("\n\n").next().unwrap_or_default())
         }
@@ -182,7 +184,8 @@ fn prints_json(matches: &ArgMatches) -> bool {
 fn asks_for_json() -> bool {
     let words: Vec<_> = hidden_settings::command_line().skip(1).collect();
     let has_option = words.iter().any(|word| word == "--json");
-    words.first().is_some_and(|first| first != "export") && wants_json(has_option).unwrap_or(false)
+    let is_command = |word: &str| word != "export" && Tool::has_subcommand(word);
+    words.first().and_then(|first| first.to_str()).is_some_and(is_command) && wants_json(has_option).unwrap_or(false)
 }
 
 /// The error message if the command line has a word that is neither a command nor an argument for a server or a backup.

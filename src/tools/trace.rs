@@ -3,7 +3,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::future::pending;
-use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -19,8 +18,8 @@ use zkd_client::admin_api::parameters::{Parameter, UpTo};
 use zkd_client::admin_api::{TRACE_MS_MAX, TRACE_RATE_MAX, TracePath};
 use zkd_core::wire::ids::SessionId;
 use zkd_io::terminal::interrupt::Interrupt;
-use zkd_io::terminal::print_error_line;
 use zkd_io::terminal::safe_text::{Safe, json_line};
+use zkd_io::terminal::{is_output_closed, print_error_line, print_text};
 use zkd_io::workers::BLOCKING;
 use zkd_server::admin::actions::trace::{LIMIT_DEFAULT, RATE_DEFAULT, TraceLine};
 
@@ -156,12 +155,8 @@ async fn print(output: &RefCell<TraceOutput>, has_ended: &Cell<bool>) {
         }
         let text = output.borrow_mut().take_text(has_ended.get());
         is_last = has_ended.get() && output.borrow().waiting.is_empty();
-        let write = move || {
-            let mut out = io::stdout().lock();
-            out.write_all(text.as_bytes()).and_then(|()| out.flush())
-        };
-        let written = BLOCKING.run(write).await;
-        output.borrow_mut().is_closed = !matches!(written, Ok(Ok(())));
+        let written = BLOCKING.run(move || print_text(&text)).await;
+        output.borrow_mut().is_closed = written.is_err() || is_output_closed();
     }
 }
 

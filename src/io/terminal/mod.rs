@@ -9,4 +9,4 @@ pub mod safe_text;
 pub mod signals;
 
 pub use exit::{INVOCATION_ERROR, exit_code, last_error, report_error, unless_output_is_lost};
-pub use print::{LineBuffer, has_printed, print_bytes, print_error_line, print_screen, print_text};
+pub use print::{LineBuffer, has_printed, is_output_closed, print_bytes, print_error_line, print_screen, print_text};

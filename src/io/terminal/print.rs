@@ -22,6 +22,11 @@ pub fn has_printed() -> bool {
     HAS_PRINTED.load(Ordering::Relaxed)
 }
 
+/// Whether a write to standard output has failed, so that a command which only prints can end.
+pub fn is_output_closed() -> bool {
+    OUTPUT_FAILURE.get().is_some()
+}
+
 /// Why some of the standard output is lost. A reader that has closed its pipe, as `head` does, has lost nothing that it wanted.
 pub(super) fn output_failure() -> Option<&'static io::Error> {
     OUTPUT_FAILURE.get().filter(|error| error.kind() != ErrorKind::BrokenPipe)

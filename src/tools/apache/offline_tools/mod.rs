@@ -59,15 +59,15 @@ fn run(usage: &str, tool: impl FnOnce(&mut dyn Write) -> ToolResult) -> ExitCode
         message.iter().for_each(print_error_line);
         let _closed = out.write_all(usage.as_bytes());
     }
-    // The reader may have closed the pipe, as `head` does.
-    let _closed = out.flush();
-    match ended {
+    let flushed = out.flush().map_err(|error| ToolExit::Other(error.into()));
+    match ended.and(flushed) {
         Ok(()) => ExitCode::SUCCESS,
         Err(ToolExit::Apache { message, code }) => {
             print_error_line(message);
             ExitCode::from(code)
         }
         Err(ToolExit::Usage { code, .. }) => ExitCode::from(code),
+        // The reader may have closed the pipe, as `head` does.
         Err(ToolExit::Other(error)) if is_closed(&error) => ExitCode::SUCCESS,
         Err(ToolExit::Other(error)) => {
             zkd_io::terminal::report_error(&error);
