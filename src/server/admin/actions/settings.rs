@@ -62,10 +62,12 @@ pub(in super::super) async fn list(call: &ActionCall, ListSettings { own }: List
         let value = if own && (row.is_shared || !row.is_secret) { Some(text.to_owned()) } else { setting.value };
         Some(ListedSetting { value, ..setting }).filter(|setting| setting.origin != SettingOrigin::Default)
     });
-    let may_differ = |key: &&str| Key::find(key).is_some_and(|row| !row.is_for_ensemble() && !row.is_membership());
-    let others =
-        config.written.effective().map(|(key, _)| key).filter(may_differ).map(|key| shown(&config, key).setting);
-    let others = others.filter(|setting| setting.origin != SettingOrigin::Default);
+    let others = config.written.effective().filter_map(|(key, text)| {
+        Key::find(key).filter(|row| !row.is_for_ensemble() && !row.is_membership())?;
+        let ShownSetting { setting, hidden } = shown(&config, key);
+        let value = if hidden { None } else { Some(text.to_owned()) };
+        Some(ListedSetting { value, ..setting }).filter(|setting| setting.origin != SettingOrigin::Default)
+    });
     Ok(SettingList { settings: rows.collect(), others: own.then(|| others.collect()) })
 }
 
