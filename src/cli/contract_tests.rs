@@ -1,5 +1,5 @@
 //! Walks over all commands, so that a new one cannot miss the contract for scripts (`zkd_tools::common::contract`).
-//! `tests/process/contract.rs` runs each command that has `--dry-run`.
+//! `tests/process/contract.rs` checks what the commands print, and that they are safe to repeat.
 
 use clap::{Command, CommandFactory};
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use zkd_core::wire::ids::{SessionId, Zxid};
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{
-    ConnectResponse, OpCode, PASSWORD_LENGTH, ReplyHeader, end_frame, start_frame, start_reply,
+    ConnectResponse, OpCode, PASSWORD_LENGTH, ReplyHeader, Stat, end_frame, start_frame, start_reply,
 };
 
 use super::*;
@@ -199,7 +199,7 @@ fn a_list_of_children_may_be_longer_than_any_request() {
     let frame = start_reply(&mut reply, ReplyHeader { xid, zxid: Zxid(5), error: ErrorCode::OK });
     reply.int(count as i32);
     (0..count).for_each(|_| reply.ustring(&name));
-    zkd_core::wire::proto::Stat::default().encode(&mut reply);
+    Stat::default().encode(&mut reply);
     end_frame(&mut reply, frame);
     stream.write_all(&reply).expect("sent");
     assert_eq!(children.wait().expect("listed").0.len(), count);
@@ -207,4 +207,32 @@ fn a_list_of_children_may_be_longer_than_any_request() {
     let next = client.sync("/");
     answer(&mut stream);
     assert_eq!(code(next), ErrorCode::OK);
+}
+
+#[test]
+fn a_walk_asks_for_all_children_before_the_first_is_answered() {
+    const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
+    let listener = listen();
+    let (client, _) = start(options(&[&listener]));
+    let walk = thread::spawn(move || tree::list_tree(&client, "/t"));
+    let mut stream = accept(&listener, 20_000);
+    // Each step waits for all of its requests, so a walk that waits for one response at a time would time out.
+    let steps: [(usize, Option<&[&str]>); 3] = [(1, None), (1, Some(&NAMES)), (NAMES.len(), None)];
+    for (count, names) in steps {
+        let requests: Vec<_> = (0..count).map(|_| read_frame(&mut stream)).collect();
+        for request in requests {
+            let xid = i32::from_be_bytes(*request.first_chunk().expect("an xid"));
+            assert!(xid > 0, "the client pings, because it waits");
+            let mut reply = Vec::new();
+            let frame = start_reply(&mut reply, ReplyHeader { xid, zxid: Zxid(5), error: ErrorCode::OK });
+            if let Some(names) = names {
+                reply.int(names.len() as i32);
+                names.iter().for_each(|name| reply.ustring(name));
+            }
+            Stat::default().encode(&mut reply);
+            end_frame(&mut reply, frame);
+            stream.write_all(&reply).expect("sent");
+        }
+    }
+    assert_eq!(walk.join().expect("no panic").expect("listed"), ["/t", "/t/a", "/t/b", "/t/c", "/t/d", "/t/e"]);
 }

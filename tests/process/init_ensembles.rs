@@ -279,3 +279,21 @@ fn status_names_a_member_whose_client_port_rejects_a_certificate_that_the_others
         said(&command(&["status", "--wait", "0", "--server"]).arg(config_of_second).output().expect("zkd runs"));
     assert!(on_host.contains("  leader  ") && !on_host.contains("locks this client out"), "{on_host}");
 }
+
+#[test]
+fn a_new_member_gets_the_settings_that_were_added_to_all_others() {
+    let mut site = Site::start_servers(1, "");
+    site.wait_until_running_members_serve();
+    site.stop(1, Signal::TERM);
+    let config = site.path("installed/1/zoo.cfg");
+    let added = "snapCount=5000\nautopurge.snapRetainCount=9\nmemoryMaxBytes=512M\n";
+    fs::write(&config, fs::read_to_string(&config).expect("a file") + added).expect("written");
+    site.launch(1);
+    site.wait_until_running_members_serve();
+
+    let printed = site.succeed(&format!("cert server 2={}", site.host(2).name()));
+    assert!(printed.contains("add those that server 2 needs: memoryMaxBytes\n"), "{printed}");
+    let written = fs::read_to_string(site.path("zkd-ensemble/2/zoo.cfg")).expect("a file");
+    assert!(written.contains("\nsnapCount=5000\n") && written.contains("\nautopurge.snapRetainCount=9\n"), "{written}");
+    assert!(!written.contains("memoryMaxBytes") && !written.contains("installed/1"), "{written}");
+}

@@ -155,10 +155,51 @@ fn one_script_installs_a_host_and_one_line_renews_it() {
     let commands = |text: String| text.lines().filter(|line| line.starts_with("     s")).count();
     assert_eq!(commands(place.succeed("cert server zk4 --offline")), 2);
     assert_eq!(commands(place.succeed("cert renew --ca")), 4);
-    let mut shell = Command::new("sh");
-    let calls = shell.args(["-c", "sudo() { echo \"$@\"; }; . \"$0\""]).arg(place.path("zk4/install.sh")).output();
-    let calls = said(&calls.expect("sh runs"));
-    assert!(calls.contains("./server.pem /etc/zookeeper/conf\n") && calls.ends_with("restart zkd\n"), "{calls}");
+    let calls = said(&install(&place, "zk4"));
+    assert!(place.0.path().join("host/etc/zookeeper/conf/server.pem").is_file(), "{calls}");
+    assert!(calls.ends_with("restart zkd\n"), "{calls}");
+}
+
+/// Runs a server's install.sh with the directory `host` as its root. Calls of systemctl are only printed.
+fn install(place: &Workplace, server: &str) -> Output {
+    let host = place.0.path().join("host").display().to_string();
+    let script = place.read(&format!("{server}/install.sh")).replace(" -o zookeeper -g zookeeper", "");
+    let script = script.replace("/etc/", &format!("{host}/etc/")).replace("/var/", &format!("{host}/var/"));
+    let script = format!("sudo() {{ \"$@\"; }}; systemctl() {{ echo \"$@\"; }}\n{script}");
+    Command::new("sh").args(["-c", &script]).arg(place.path(server).join("install.sh")).output().expect("sh runs")
+}
+
+#[test]
+fn the_script_replaces_files_only_until_the_server_has_joined_its_ensemble() {
+    let (place, other) = (Workplace::new(), Workplace::new());
+    place.succeed("init zk1 zk2 zk3");
+    let host = place.0.path().join("host");
+    let (config, data) = (host.join("etc/zookeeper/conf/zoo.cfg"), host.join("var/lib/zookeeper"));
+    let installs = || said(&install(&place, "zk1")).ends_with("\nrestart zkd\n");
+    assert!(installs());
+    fs::create_dir(data.join("version-2")).expect("created");
+    fs::write(data.join("version-2/currentEpoch"), "0").expect("written");
+    fs::write(&config, "a first attempt").expect("written");
+    assert!(installs() && fs::read_to_string(&config).expect("a file") == place.read("zk1/zoo.cfg"));
+
+    fs::write(data.join("version-2/currentEpoch"), "10").expect("written");
+    let moved = host.join("moved");
+    fs::rename(&data, &moved).expect("moved");
+    fs::write(&config, format!("dataDir={}\n", moved.display())).expect("written");
+    let before = files(&host);
+    let repeated = install(&place, "zk1");
+    assert!(repeated.status.success() && said(&repeated).ends_with("\nstart zkd\n"), "{}", said(&repeated));
+    other.succeed("init zk1 zk2 zk3");
+    fs::copy(other.path("zk3/ca.pem"), place.path("zk3/ca.pem")).expect("copied");
+    fs::copy(place.path("zk1/install.sh"), place.path("zk3/install.sh")).expect("copied");
+    for (server, reason) in [("zk2", "does not belong to server 2"), ("zk3", "another ca.pem")] {
+        let refused = install(&place, server);
+        assert!(!refused.status.success() && said(&refused).contains(reason), "{}", said(&refused));
+    }
+    assert!(files(&host) == before);
+
+    fs::rename(moved.join("version-2"), host.join("old")).expect("moved as the refusal says");
+    assert!(installs());
 }
 
 #[test]
@@ -192,7 +233,7 @@ fn a_refused_command_writes_nothing() {
         ("cert client super,OU=operators", "invalid client name"),
         ("cert client x --superuser --alt-name zk1", "cannot be used with"),
         ("cert client x --alt-name Superuser.invalid", "reserved for the superuser"),
-        ("cert server ZK2", "already has server 2"),
+        ("cert server ZK2 --observer", "already has server 2"),
         ("cert server 2=zk4", "already belongs"),
         ("cert renew zk1 zk9", "no server or client \"zk9\""),
     ] {

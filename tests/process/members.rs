@@ -132,7 +132,7 @@ fn with_a_member_down_only_safe_changes_are_made() {
     expect(&at, &["remove", &alive_id, "--force"], 1, "too few of them are up");
     expect(&at, &["add", &new.member_line(Sid(4))], 1, "--force");
     expect(&at, &["replace", &alive_id, &new.member_line(alive)], 1, "must not share an id");
-    expect(&at, &["remove", "9"], 1, "the members are 1, 2, 3");
+    expect(&at, &["remove", "9"], 0, "Nothing to change: server 9 is not a member; the members are 1, 2, 3");
     expect(&at, &["add", "4=elsewhere"], 1, "different ports");
     expect(&at, &["remove", &dead_id, "--if-version", "0x7"], 1, "not 0x7");
     assert_eq!(list(&at)["config_version"], before["config_version"]);

@@ -320,6 +320,22 @@ fn an_option_that_only_zkd_applies_is_a_difference() {
 }
 
 #[test]
+fn a_fix_follows_the_contract_for_scripts() {
+    let mut host = Host::new("");
+    host.start(&["-Dzookeeper.superUser=ann"], &[]);
+    let (file, before) = (host.path("zoo.cfg"), host.read("zoo.cfg"));
+    let run = |options: &[&str]| {
+        let words = ["migrate", "check", "--fix", "--json", "--config", file.to_str().expect("UTF-8")];
+        let output = crate::support::zkd(&[&words, options].concat());
+        let result: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        (output.status.code(), result["changed"].as_bool(), result["error"].is_string())
+    };
+    assert_eq!(run(&["--dry-run"]), (Some(2), Some(true), true), "it is not ready yet");
+    assert_eq!(host.read("zoo.cfg"), before);
+    assert_eq!([run(&[]), run(&[])], [(Some(0), Some(true), false), (Some(0), Some(false), false)]);
+}
+
+#[test]
 fn a_fix_follows_a_later_change_of_an_option_and_changes_nothing_twice() {
     let mut host = Host::new("zookeeper.skipACL=yes\n");
     host.start(&["-Dzookeeper.superUser=ann"], &[]);

@@ -2,7 +2,9 @@
 
 use std::process::Command;
 
-use crate::support::{Ensemble, Server, binary, eventually};
+use zkd_core::wire::ids::Sid;
+
+use crate::support::{ADMIN_SERVER, Ensemble, Server, admin_address, ask_http, binary, eventually};
 
 #[test]
 fn a_request_that_is_too_long_is_logged_with_its_path_and_the_limit() {
@@ -49,4 +51,13 @@ fn status_says_what_the_loss_of_a_member_means() {
     let (code, text) = status(&ensemble, "0");
     assert_eq!(code, Some(4), "{text}");
     assert!(text.ends_with("Writable, but one more failure would lose the quorum.\n"), "{text}");
+}
+
+#[test]
+fn the_admin_port_has_metrics_for_the_alerts_without_a_leader_too() {
+    let mut ensemble = Ensemble::new(3, ADMIN_SERVER);
+    ensemble[Sid(1)].launch();
+    let answer = ask_http(admin_address(&ensemble[Sid(1)]), "GET", "/metrics?name[]=serving", "", b"");
+    assert_eq!(answer.header("content-type"), Some("text/plain; version=0.0.4; charset=utf-8"));
+    assert_eq!(answer.text(), "# HELP serving serving\n# TYPE serving gauge\nserving 0.0\n");
 }

@@ -98,11 +98,15 @@ fn metrics_name_the_children_of_the_root_only_if_it_can_be_listed() {
     let server = Server::standalone(&format!("{ADMIN_SERVER}{SUPER}4lw.commands.whitelist=mntr\n"));
     server.connect().create("/merger", "data").unwrap();
     let monitor = |login| ask_http(admin_address(&server), "GET", "/commands/monitor", login, b"").text();
-    let shown = || [monitor(""), server.four_letter_word("mntr").unwrap()].map(|text| text.contains("merger"));
-    assert_eq!(shown(), [true, true]);
+    let scrape = |login| ask_http(admin_address(&server), "GET", "/metrics", login, b"").text();
+    let shown =
+        || [monitor(""), scrape(""), server.four_letter_word("mntr").unwrap()].map(|text| text.contains("merger"));
+    assert_eq!(shown(), [true; 3]);
     succeed(&["cli", "-server", &server.client_address().to_string(), "setAcl", "/", "world:anyone:c"]);
-    assert_eq!(shown(), [false, false]);
-    assert!(monitor("Authorization: digest-base64 c3VwZXI6dHdvIHdvcmRz\r\n").contains("merger"));
+    assert_eq!(shown(), [false; 3]);
+    assert!(scrape("").contains("\nserving 1.0\n"));
+    let operator = "Authorization: digest-base64 c3VwZXI6dHdvIHdvcmRz\r\n";
+    assert!(monitor(operator).contains("merger") && scrape(operator).contains("merger"));
 }
 
 #[test]

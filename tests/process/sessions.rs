@@ -86,11 +86,11 @@ fn the_holder_of_a_lock_is_found_and_closed_through_any_member() {
     assert_eq!(waiter.sync().and_then(|()| waiter.children("/lock")).map(|names| names.len()), Ok(2));
     assert_eq!(waiter.events, [(2, held)]);
     assert_eq!(holder.reconnect(ensemble[b].client_address()), Err(ErrorCode::SESSION_EXPIRED));
-    expect(&ensemble[a], &["close", &ids[0]], 1, &["there is no session"]);
+    expect(&ensemble[a], &["close", &ids[0]], 0, &["Nothing to change: there is no session"]);
 
     ensemble[b].kill();
     let incomplete = format!("This is incomplete: Server {} could not be asked", b.0);
-    expect(&ensemble[a], &["list"], 0, &[&ids[1], &ids[2], "unknown", &incomplete]);
+    expect(&ensemble[a], &["list"], 1, &[&ids[1], &ids[2], "unknown", &incomplete]);
 }
 
 #[test]

@@ -1,12 +1,15 @@
 //! `zkd cli` as programs use it, over pipes, and with one command on a terminal.
 //! `tests/system/tools/zkcli_shell.py` compares all its commands with Apache's shell.
 
+use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::symlink;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use zkd_core::wire::ids::Sid;
 
+use crate::support::site::said;
 use crate::support::{Ensemble, Server, binary, command, eventually, on_terminal, succeed, zkd};
 
 #[test]
@@ -75,4 +78,64 @@ fn only_one_command_of_zkd_cli_on_a_terminal_omits_the_connection() {
     server.stop();
     let failed = on_terminal(&format!("{shell} get /a"));
     assert!(failed.contains("ConnectionLoss") && failed.contains(&format!("cannot connect to {address}")), "{failed}");
+}
+
+#[test]
+fn unclear_input_is_refused_before_anything_is_changed() {
+    let server = Server::standalone("");
+    let mut client = server.connect();
+    for path in ["/jobs", "/jobs old", "/other"] {
+        client.create(path, "text").expect("created");
+    }
+    let address = server.client_address().to_string();
+    let script = server.config_file().with_file_name("zkCli.sh");
+    symlink(binary(), &script).expect("a link");
+    let run = |program: &mut Command, words: &[&[u8]], input: &[u8]| {
+        program.args(words.iter().map(|word| OsStr::from_bytes(word))).env("ZKD_SERVER", &address);
+        let mut shell =
+            program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("zkd runs");
+        shell.stdin.take().expect("a pipe").write_all(input).expect("the shell reads");
+        let output = shell.wait_with_output().expect("a child");
+        (output.status.code(), said(&output))
+    };
+    let cases: [(&[&[u8]], &[u8], _, _); 8] = [
+        (&[b"--sever=other:2181", b"deleteall", b"/jobs"], b"", 2, "no option --sever"),
+        (&[b"-sother:2181", b"deleteall", b"/jobs"], b"", 2, "no option -sother"),
+        (&[b"-server"], b"", 2, "no argument found"),
+        (&[b"set", b"/jobs", b"Gr\xfc\xdfe"], b"", 2, "is not UTF-8"),
+        (&[], b"set /jobs Gr\xfc\xdfe\ndelete /jobs\n", 1, "is not UTF-8"),
+        (&[], b"deleteall \"/jobs old\n", 1, "is not closed"),
+        (&[], b"deleteall /jobs old\n", 1, "deleteall path"),
+        (&[], b"delete /jobs old\n", 1, "delete [-v version] path"),
+    ];
+    for (words, input, status, reason) in cases {
+        let (code, said) = run(&mut command(&["cli"]), words, input);
+        assert!(code == Some(status) && said.contains(reason), "{reason}: {code:?}: {said}");
+        assert_eq!(client.get("/jobs").expect("kept").0, "text");
+    }
+
+    let (code, said) = run(&mut Command::new(&script), &[b"-verbose", b"delete", b"/other", b"0"], b"");
+    assert!(code == Some(0) && said.contains("warning: the shell has no option -verbose"), "{code:?}: {said}");
+    assert_eq!(run(&mut command(&["cli"]), &[], "\u{feff}deleteall \"/jobs old\"\r\n".as_bytes()).0, Some(0));
+    assert_eq!(
+        client.children("/").map(|mut names| names.extract_if(.., |name| name != "zookeeper").collect()),
+        Ok(vec!["jobs".to_owned()])
+    );
+}
+
+#[test]
+fn a_command_that_has_done_only_a_part_fails() {
+    let server = Server::standalone("");
+    let address = server.client_address().to_string();
+    let run = |line: &str| zkd(&[&["cli", "-server", &address], &*line.split(' ').collect::<Vec<_>>()].concat());
+    for line in ["create /a", "create /a/kept x world:anyone:cr", "create /a/kept/child", "create /a/z"] {
+        assert!(run(line).status.success(), "{line}");
+    }
+    for (line, text) in
+        [("deleteall /a", "Failed to delete some"), ("setAcl -R /a world:anyone:ra", "NoAuth for /a/kept")]
+    {
+        let output = run(line);
+        assert!(output.status.code() == Some(1) && said(&output).contains(text), "{line}: {}", said(&output));
+    }
+    assert!(said(&run("getAcl /a/z")).contains(": ra\n"), "a refusal does not stop setAcl");
 }

@@ -19,8 +19,7 @@ fn the_command_that_was_meant_is_named_and_not_run() {
     let directory = tempfile::tempdir().expect("a directory");
     fs::create_dir(directory.path().join("conf")).expect("a new directory");
     for (line, meant) in [
-        ("get /a", "`zkd cli get /a`"),
-        ("ls -R /", "`zkd cli ls -R /`"),
+        ("set /a b", "`zkd cli set /a b`"),
         ("create -e -s /a b c", "`zkd cli create -e -s /a b c`"),
         ("-server zk1:2181 ls /", "`zkd cli -server`"),
         ("version", "`zkd --version`"),
@@ -43,15 +42,15 @@ fn the_command_that_was_meant_is_named_and_not_run() {
 fn files_and_ports_still_reach_the_server() {
     let directory = tempfile::tempdir().expect("a directory");
     // The invalid setting shows that the server has read the file.
-    for name in ["start", "get", "version", "ruok", "staus"] {
+    for name in ["start", "create", "version", "ruok", "staus"] {
         fs::write(directory.path().join(name), "dataDir=data\ntickTime=soon\n").expect("written");
         for line in [name.to_owned(), format!("{name} --log-level warn"), format!("--log-level warn {name}")] {
             let said = refusal(directory.path(), &line);
             assert!(said.contains("tickTime=soon"), "{line}: {said}");
         }
     }
-    assert!(refusal(directory.path(), "get /a").contains("`zkd cli get /a`"), "a file takes no second argument");
-    assert!(refusal(directory.path(), "./get start").contains("no further argument"));
+    assert!(refusal(directory.path(), "create /a").contains("`zkd cli create /a`"), "a file takes no second argument");
+    assert!(refusal(directory.path(), "./create start").contains("no further argument"));
     fs::write(directory.path().join("2181"), "").expect("written");
     assert!(refusal(directory.path(), "2181 start soon").contains("tickTime=soon"));
     assert!(refusal(directory.path(), "zoo.cfg").contains("read zoo.cfg: No such file"));
