@@ -608,7 +608,7 @@ settings! {
     /// The HTTP server from which Prometheus reads metrics (CF-23).
     struct PrometheusConfig {
         in "metrics"
-        /// Set it to `org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider` to serve `/metrics`.
+        /// Set it to `org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider` to serve `/metrics` on a port of its own too.
         enabled: bool = unset("metricsProvider.className", "", prometheus::is_prometheus).file_only();
         /// Address for `/metrics`.
         host: Option<String> = unset("metricsProvider.httpHost", "all addresses", host).file_only();

@@ -24,7 +24,6 @@ from support.ports import reserve_port
 from support.waiting import wait_until
 
 MONITORING = Path(__file__).resolve().parents[3] / "deploy" / "monitoring"
-PROMETHEUS = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
 PROMTOOL = shutil.which("promtool") or os.path.expanduser("~/.cache/zkd-tests/prometheus/usr/bin/promtool")
 # Words of PromQL, and labels.
 NO_METRICS = {"by", "on", "and", "or", "sum", "max", "min", "rate", "increase", "floor", "scalar", "group_right", "job", "instance",
@@ -39,7 +38,7 @@ def rules_pass():
 
 
 def metrics_exist(leader):
-    with urllib.request.urlopen("http://127.0.0.1:%d/metrics" % leader.metrics_port, timeout=30) as answer:
+    with urllib.request.urlopen("http://127.0.0.1:%d/metrics" % leader.admin_port, timeout=30) as answer:
         known = {"up"} | set(re.findall(r"^(\w+)", answer.read().decode(), re.M))      # Prometheus has `up` itself
     alerts = re.findall(r"expr: (?:\|\n)?(.*?)\n\s+(?:for|labels):", (MONITORING / "alerts.yml").read_text(), re.S)
     panels = json.loads((MONITORING / "dashboard.json").read_text())["panels"]
@@ -137,12 +136,11 @@ def main():
     authority = Authority(tempfile.mkdtemp(prefix="zk-test-"))
     stores = store_settings(authority.issue("server", "/CN=server"), authority.pem)
     for member in ensemble:
-        member.admin_port, member.metrics_port = reserve_port(), reserve_port()
+        member.admin_port = reserve_port()
         add_client_ports(member, ensemble)
         member.server.extra.update({
             "admin.enableServer": "true", "admin.serverAddress": "127.0.0.1", "admin.serverPort": str(member.admin_port),
-            "metricsProvider.className": PROMETHEUS, "metricsProvider.httpHost": "127.0.0.1",
-            "metricsProvider.httpPort": str(member.metrics_port), "secureClientPort": str(reserve_port()), **stores})
+            "secureClientPort": str(reserve_port()), **stores})
     with ensemble:
         metrics_exist(ensemble.wait_for_roles())
         print("the metrics of rules and dashboard: ok", flush=True)

@@ -61,7 +61,8 @@ def check_install_script(debian: BootedDebian) -> str:
         return debian.run("unshare --mount sh -c '%sscript -qec \"sh /root/zkd-ensemble/zk1.test/install.sh\" /dev/null'; echo status $?" % hide)
 
     debian.run("rm -f /usr/bin/sudo; cd /root; %s init zk1.test zk2.test zk3.test --install-dir /opt/zkd --data-dir /opt/data" % ZKD)
-    for has_systemd, stop in [(True, "systemctl stop zkd-1"), (False, "%s server --config /opt/zkd stop" % ZKD)]:
+    stops = [(True, "systemctl stop zkd-1"), (False, "%s server --config /opt/zkd stop" % ZKD)]
+    for has_systemd, stop in stops:
         for _ in range(2):
             said = install(has_systemd)
             assert said.endswith("status 0"), said
@@ -74,7 +75,18 @@ def check_install_script(debian: BootedDebian) -> str:
         said = install(has_systemd)
         assert not said.endswith("status 0"), "the server cannot run without its election port:\n%s" % said
         debian.run("systemctl stop zkd-1; systemctl stop other; systemctl reset-failed", check=False)
-    return "install.sh: with and without systemd, the server outlasts the terminal, and a failed start is reported"
+
+    # A single voter joins its ensemble at once.
+    debian.run("cd /root; rm -r zkd-ensemble /opt/zkd /opt/data; %s init zk1.test --install-dir /opt/zkd --data-dir /opt/data" % ZKD)
+    for has_systemd, stop in stops:
+        assert install(has_systemd).endswith("status 0")
+        wait_until(lambda: debian.run("grep -s '[1-9]' /opt/data/version-2/currentEpoch", check=False), "the server should lead")
+        process = debian.run("echo '# kept' >>/opt/zkd/zoo.cfg; ps -o pid= -C zkd")
+        said = install(has_systemd)
+        assert said.endswith("status 0") and "keeps its zoo.cfg" in said, said
+        assert debian.run("tail -n 1 /opt/zkd/zoo.cfg") == "# kept" and debian.run("ps -o pid= -C zkd") == process
+        debian.run(stop)
+    return "install.sh: with and without systemd, the server outlasts the terminal, a failed start is reported, and a member runs on"
 
 
 def main() -> int:

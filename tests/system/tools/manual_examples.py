@@ -117,6 +117,8 @@ def one_host(record: Record, lab: Lab) -> None:
         reader.sh(f"zkd --set clientPort={port} --set dataDir={port} --set admin.enableServer=false &>/run/{port}.log & "
                   f"zkd status --wait 60 localhost:{port}")
     reader.sh("zkd cli -server localhost:9181 create /clickhouse tables")
+    for heading in ("Write and read", "Change a znode only if nobody else has", "Delete a subtree"):
+        reader.run("znodes.md: " + heading)
     reader.run("clickhouse.md: Migrate from ClickHouse Keeper")
     assert reader.sh("zkd cli -quiet get /clickhouse") == "tables\n"
 

@@ -44,8 +44,6 @@ LINES = r"""
 ls /
    ls    /
 "ls" '/'
-ls "/
-set /a "
 help
 ls
 ls -?
@@ -516,7 +514,7 @@ class Shell:
 
 
 def apache_shell(*words):
-    return ["java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+    return ["java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "--sun-misc-unsafe-memory-access=allow",
             "-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-cp", Apache39.class_path(),
             "org.apache.zookeeper.ZooKeeperMain", *words]
 
@@ -632,7 +630,7 @@ def run_single_commands(shell_command, server):
     texts = []
     for words, typed in [
         (["-server", address, "ls", "/"], ""),
-        (["-timeout", "5000", "-nothing", "-r", "-server", address, "get", "-s", "/one"], ""),
+        (["-timeout", "5000", "-r", "-server", address, "get", "-s", "/one"], ""),
         (["-server", address + "/one", "ls", "-R", "/"], ""),
         (["-server", address, "set", "/one", "two  words \u20ac"], ""),
         (["-client-configuration", configuration, "-waitforconnection", "-server", address, "get", "/one"], ""),

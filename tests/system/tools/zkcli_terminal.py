@@ -103,7 +103,7 @@ def check(binary, server):
     shell.wait_for("/apple/")
     shell.run("c" + TAB, "data of /apple/core\r\n")
     shell.wait_for(prompt(4))
-    shell.run("get /wi" + TAB + '"', "data of /with blank\r\n")
+    shell.run("get /wi" + TAB, "data of /with blank\r\n")
     shell.wait_for(prompt(5))
 
     shell.type("get /" + TAB)
