@@ -1,6 +1,9 @@
 //! The command line: the server by default, tools as subcommands. This module only parses and dispatches.
 
 mod backup_location;
+mod completion;
+#[cfg(test)]
+mod contract_tests;
 mod help;
 mod manual;
 #[cfg(test)]
@@ -8,14 +11,17 @@ mod reference;
 mod serve;
 mod unknown_command;
 
+use std::io;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use unknown_command::TypedWord;
-use zkd_io::terminal::{INVOCATION_ERROR, exit_code, print_error_line};
+use zkd_io::terminal::{INVOCATION_ERROR, exit_code, print_error_line, unless_output_is_lost};
 use zkd_server::hidden_settings;
 use zkd_tools::apache::{container, script, script_names, shell};
+use zkd_tools::common::contract::{conclude, print_json_error, wants_json};
+use zkd_tools::transfer::znodes::{get, ls, put, rm};
 use zkd_tools::{
     access, app, backup, bench, cert, config, console, init, leader, log, member, migrate, probe, rebalance, recover,
     reload, restore, session, snapshot, status, top, trace, transfer,
@@ -82,6 +88,14 @@ enum Tool {
     Reload(reload::ReloadArgs),
     /// Run a liveness or readiness probe, for Kubernetes or Docker.
     Probe(probe::ProbeArgs),
+    /// Print the data of a znode.
+    Get(get::GetArgs),
+    /// Create a znode, or replace its data.
+    Put(put::PutArgs),
+    /// List the children of a znode, or its whole subtree.
+    Ls(ls::LsArgs),
+    /// Delete a znode, or its whole subtree.
+    Rm(rm::RmArgs),
     /// Run commands on a server, like zkCli.sh.
     Cli(shell::ShellArgs),
     /// Back up a running ensemble to a directory or an S3 bucket, once or continuously.
@@ -106,6 +120,8 @@ enum Tool {
     Migrate(migrate::MigrateArgs),
     /// Measure throughput, latency and resource use of any ZooKeeper server.
     Bench(Box<bench::BenchArgs>),
+    /// Print the script that lets a shell complete zkd's commands.
+    Completion(completion::CompletionArgs),
     /// Write man pages and shell completions into a directory.
     #[command(hide = true)]
     Manual(manual::ManualArgs),
@@ -124,28 +140,52 @@ pub(crate) fn main() -> ExitCode {
     zkd_io::memory::address_space::divide_address_space();
     hidden_settings::hide_secrets_of_command_line();
     if let Some(code) = script_names::run_as_called() {
-        return code;
+        return unless_output_is_lost(code);
     }
-    let parsed = parse();
+    let mut zkd = help::with_layout(Cli::command());
+    let matches = zkd.try_get_matches_from_mut(hidden_settings::command_line());
+    let prints_json = matches.as_ref().map_or_else(|_| asks_for_json(), prints_json);
+    let parsed = matches.and_then(|matches| Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut zkd)));
+    let refuse = |text: &str| {
+        if prints_json {
+            print_json_error(text);
+        }
+        ExitCode::from(INVOCATION_ERROR)
+    };
     if let Some(text) = explain_unknown_command(&parsed) {
         print_error_line(format!("zkd: {text}"));
-        return ExitCode::from(INVOCATION_ERROR);
+        return refuse(&text);
     }
     match parsed {
-        Ok(Cli { tool: Some(tool), .. }) => run_tool(tool),
+        Ok(Cli { tool: Some(tool), .. }) => conclude(run_tool(tool), prints_json),
         Ok(Cli { tool: None, serve }) => serve::run(&serve),
+        Err(help) if !help.use_stderr() => match help.print() {
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => exit_code(Err(error.into())),
+            Ok(()) | Err(_) => ExitCode::SUCCESS,
+        },
         Err(error) => {
-            let help = !error.use_stderr();
             let _closed = error.print();
-            ExitCode::from(if help { 0 } else { INVOCATION_ERROR })
+            // The usage follows after an empty line.
+            refuse(error.to_string().trim_start_matches("error: ").split("\n\n").next().unwrap_or_default())
         }
     }
 }
 
-fn parse() -> Result<Cli, clap::Error> {
-    let mut zkd = help::with_layout(Cli::command());
-    let mut matches = zkd.try_get_matches_from_mut(hidden_settings::command_line())?;
-    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut zkd))
+/// Whether the command prints JSON to standard output. An export has its data there, and its JSON on standard error.
+fn prints_json(matches: &ArgMatches) -> bool {
+    match matches.subcommand() {
+        Some(("export", _)) => false,
+        Some((_, below)) => prints_json(below),
+        None => matches!(matches.try_get_one("json"), Ok(Some(has_option)) if wants_json(*has_option).unwrap_or(false)),
+    }
+}
+
+/// The same for a command line that cannot be parsed.
+fn asks_for_json() -> bool {
+    let words: Vec<_> = hidden_settings::command_line().skip(1).collect();
+    let has_option = words.iter().any(|word| word == "--json");
+    let is_command = |word: &str| word != "export" && Tool::has_subcommand(word);
+    words.first().and_then(|first| first.to_str()).is_some_and(is_command) && wants_json(has_option).unwrap_or(false)
 }
 
 /// The error message if the command line has a word that is neither a command nor an argument for a server or a backup.
@@ -176,7 +216,7 @@ fn explain_unknown_command(parsed: &Result<Cli, clap::Error>) -> Option<String> 
         {
             TypedWord { word, arguments: &[], may_be_file: true }
         }
-        // `zkd ls -R /` fails at an option that the command which was meant does have.
+        // `zkd create -e /a` fails at an option that the command which was meant does have.
         Err(_) => TypedWord { word: first, arguments: rest, may_be_file: true },
     };
     unknown_command::explain(&typed)
@@ -199,6 +239,10 @@ fn run_tool(tool: Tool) -> ExitCode {
         Tool::Rebalance(args) => exit_code(rebalance::run(&args)),
         Tool::Reload(args) => exit_code(reload::run(&args)),
         Tool::Probe(args) => exit_code(probe::run(&args)),
+        Tool::Get(args) => exit_code(get::run(&args)),
+        Tool::Put(args) => exit_code(put::run(&args)),
+        Tool::Ls(args) => exit_code(ls::run(&args)),
+        Tool::Rm(args) => exit_code(rm::run(&args)),
         Tool::Cli(args) => shell::run(&args.words),
         Tool::Backup(args) => exit_code(backup::run(&args)),
         Tool::Restore(args) => exit_code(restore::run(&args)),
@@ -214,6 +258,7 @@ fn run_tool(tool: Tool) -> ExitCode {
         Tool::Container(args) => container::run(&args.command),
         Tool::Migrate(args) => migrate::run(&args),
         Tool::Bench(args) => exit_code(bench::run(&args).map(|()| ExitCode::SUCCESS)),
+        Tool::Completion(args) => completion::run(&args),
         Tool::Manual(args) => exit_code(manual::run(&args).map(|()| ExitCode::SUCCESS)),
     }
 }
