@@ -6,9 +6,10 @@ use clap::Args;
 use zkd_client::admin_api::ListAccess;
 use zkd_client::admin_api::access::{AccessEntry, AccessList};
 use zkd_io::terminal::print_text;
-use zkd_io::terminal::safe_text::{Safe, json_document};
+use zkd_io::terminal::safe_text::Safe;
 
 use crate::common::connect_args::ConnectArgs;
+use crate::common::contract::list_document;
 use crate::common::table::align;
 
 const COLUMNS: [&str; 6] = ["KIND", "IDENTITY", "SERVERS", "CLIENTS", "EXPIRES", "DETAILS"];
@@ -35,8 +36,9 @@ pub fn run(args: &AccessArgs) -> anyhow::Result<ExitCode> {
     let AccessList { answers, entries, .. } = AccessList::merge(lists);
     let gaps = overview.gaps_in_enforcement();
     if remote.json {
-        print_text(&json_document(
+        print_text(&list_document(
             &serde_json::json!({ "answers": answers, "entries": entries, "not_enforced": gaps }),
+            is_complete,
         )?);
     } else if !entries.is_empty() {
         for answer in answers {

@@ -19,7 +19,7 @@ use zkd_io::terminal::safe_text::{Safe, json_document};
 use zkd_io::terminal::{print_error_line, print_text};
 
 use crate::common::connect_args::ConnectArgs;
-use crate::common::contract::Outcome;
+use crate::common::contract::{Outcome, list_document};
 use crate::common::deployment::{SUPER_AUTH, new_super_login, update_directory};
 use crate::common::remote::{any_member, value_context};
 use crate::common::table::align;
@@ -261,7 +261,7 @@ fn list(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
     }
     let rows: Vec<_> = all.into_iter().map(|(setting, servers)| SettingRow { setting, servers }).collect();
     if remote.json {
-        print_text(&json_document(&serde_json::json!({ "settings": rows }))?);
+        print_text(&list_document(&serde_json::json!({ "settings": rows }), is_complete)?);
     } else if !rows.is_empty() {
         let head = ["KEY", "VALUE", "FROM", "SERVERS"].map(str::to_owned).to_vec();
         let lines: Vec<_> = std::iter::once(head).chain(rows.into_iter().map(cells)).collect();

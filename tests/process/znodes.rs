@@ -99,10 +99,25 @@ fn a_write_happens_only_with_its_parent_and_its_version() {
     refuse(&server, "rm /a", "has children");
     refuse(&server, "rm -r /", "the root cannot be deleted");
     refuse(&server, "rm -r /zookeeper", "belongs to the server");
+    refuse(&server, "put /zookeeper/config x", "belongs to the server");
+    for line in ["rm -r /a/", "put /a/ x"] {
+        let output = run(&server, line);
+        assert_eq!(output.status.code(), Some(2), "an empty variable in /a/$NAME must not mean /a");
+    }
     assert_eq!(object(&server, "rm -r /a --dry-run")["deleted"], 3);
     assert_eq!(text(&server, "ls -R /a"), "/a/b\n/a/b/counter\n");
     assert_eq!(object(&server, "rm -r /a --if-version 0")["deleted"], 3);
     refuse(&server, "ls -R /a", "/a does not exist");
+}
+
+#[test]
+fn a_value_that_the_server_would_refuse_fails_the_dry_run_and_creates_no_parents() {
+    let server = Server::standalone("jute.maxbuffer=4096\n");
+    for option in ["--dry-run", ""] {
+        refuse(&server, &format!("put /a/b {} --parents {option}", "x".repeat(5000)), "jute.maxbuffer");
+    }
+    assert_eq!(text(&server, "ls"), "zookeeper\n");
+    assert_eq!(object(&server, &format!("put /a/b {} --parents", "x".repeat(4000)))["created"], true);
 }
 
 #[test]

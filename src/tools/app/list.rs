@@ -7,8 +7,9 @@ use serde::Serialize;
 use zkd_client::admin_api::{AppList, ListApps, ListedApp};
 use zkd_core::config::{exact_size, rounded_size};
 use zkd_io::terminal::print_text;
-use zkd_io::terminal::safe_text::{Safe, json_document};
+use zkd_io::terminal::safe_text::Safe;
 
+use crate::common::contract::list_document;
 use crate::common::remote::Remote;
 use crate::common::table::align;
 
@@ -47,7 +48,7 @@ pub(super) fn show(remote: &Remote, name: &str) -> anyhow::Result<ExitCode> {
     let app = list.applications.into_iter().find(|app| app.name == name);
     let app = app.with_context(|| format!("there is no application {name:?}; `zkd app list` shows them"))?;
     if remote.json {
-        print_text(&json_document(&WithGaps { shown: &app, not_enforced: &gaps })?);
+        print_text(&list_document(&WithGaps { shown: &app, not_enforced: &gaps }, is_complete)?);
     } else {
         let cells =
             rows(&app).into_iter().flat_map(|row| COLUMNS.into_iter().zip(row)).filter(|(_, cell)| !cell.is_empty());
@@ -60,7 +61,7 @@ pub(super) fn show(remote: &Remote, name: &str) -> anyhow::Result<ExitCode> {
 pub(super) fn run(remote: &Remote) -> anyhow::Result<ExitCode> {
     let (list, gaps, is_complete) = gather(remote)?;
     if remote.json {
-        print_text(&json_document(&WithGaps { shown: &list, not_enforced: &gaps })?);
+        print_text(&list_document(&WithGaps { shown: &list, not_enforced: &gaps }, is_complete)?);
     } else if !list.applications.is_empty() {
         let head = COLUMNS.map(str::to_owned).to_vec();
         print_text(&align(&std::iter::once(head).chain(list.applications.iter().flat_map(rows)).collect::<Vec<_>>()));

@@ -162,6 +162,21 @@ impl Narration {
     }
 }
 
+/// The JSON of a list that all members contribute to. It has `error` if a member's part is missing.
+pub(crate) fn list_document(list: &impl Serialize, is_complete: bool) -> serde_json::Result<String> {
+    #[derive(Serialize)]
+    struct Document<T> {
+        #[serde(flatten)]
+        list: T,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        error: Option<&'static str>,
+    }
+    json_document(&Document {
+        list,
+        error: (!is_complete).then_some("a member has not responded, so its part is missing"),
+    })
+}
+
 /// Ends any command: prints its error as JSON if it has no other result, and checks that its output was written.
 pub fn conclude(status: ExitCode, prints_json: bool) -> ExitCode {
     if prints_json

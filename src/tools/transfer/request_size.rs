@@ -4,7 +4,7 @@
 //! refuses one that is too long with an error, and other servers close the connection.
 
 use anyhow::bail;
-use zkd_client::{ClientError, Watch};
+use zkd_client::{Client, ClientError, Watch};
 use zkd_core::wire::proto::ErrorCode;
 use zkd_io::terminal::safe_text::Safe;
 
@@ -36,7 +36,7 @@ pub(super) fn check_sizes(
 ) -> anyhow::Result<usize> {
     let overhead = OVERHEAD_BYTES_MAX + target.client.server_path(target.root).len();
     let all = survey.total_bytes.saturating_add(overhead.saturating_mul(survey.steps.len()));
-    if is_accepted(target, (survey.largest_bytes + overhead).max(all.min(BATCH_BYTES)))? {
+    if is_accepted(target.client, (survey.largest_bytes + overhead).max(all.min(BATCH_BYTES)))? {
         return Ok(BATCH_BYTES);
     }
     let (mut bytes, mut largest) = (0, None);
@@ -49,7 +49,7 @@ pub(super) fn check_sizes(
         Ok(())
     })?;
     let Some((index, path)) = largest else { return Ok(BATCH_BYTES) };
-    if is_accepted(target, bytes)? {
+    if is_accepted(target.client, bytes)? {
         return Ok(bytes.clamp(ALWAYS_ACCEPTED_BYTES, BATCH_BYTES));
     }
     let remedy = match bytes > CLIENT_BYTES_MAX {
@@ -63,11 +63,11 @@ pub(super) fn check_sizes(
     bail!("nothing was written: {name}, {place}: {path} needs a request of {bytes} bytes, and {remedy}")
 }
 
-fn is_accepted(target: &ImportTarget<'_>, bytes: usize) -> anyhow::Result<bool> {
+/// Whether the server accepts a request of this length.
+pub(super) fn is_accepted(client: &Client, bytes: usize) -> anyhow::Result<bool> {
     if !(ALWAYS_ACCEPTED_BYTES + 1..=CLIENT_BYTES_MAX).contains(&bytes) {
         return Ok(bytes <= ALWAYS_ACCEPTED_BYTES);
     }
-    let client = target.client;
     let mut path = "/zkd-import/size-check".to_owned();
     path += &"-".repeat(bytes.saturating_sub(EXISTS_BYTES + client.server_path(&path).len()));
     let ask = || client.exists(&path, Watch::No);

@@ -193,7 +193,9 @@ pub(super) fn set_acl(shell: &mut Shell, command: &ParsedCommand) -> Result<(), 
 /// setAcl -R. As in Apache's shell, a refusal for one znode does not stop it.
 fn set_all_acls(client: &Client, root: &str, acl: &[Acl<'_>], version: i32) -> Result<(), CommandError> {
     let mut has_failed = false;
-    let mut wait = |response: Pending<Stat>| match response.wait() {
+    let mut wait = |(path, response): (String, Pending<Stat>)| match client
+        .wait_or_repeat(response, || client.set_acl(&path, acl, version))
+    {
         Ok(_) => Ok(()),
         Err(ClientError::Code { code, path }) => {
             // A znode that was deleted meanwhile needs no ACL.
@@ -206,7 +208,7 @@ fn set_all_acls(client: &Client, root: &str, acl: &[Acl<'_>], version: i32) -> R
     };
     let mut in_flight = VecDeque::new();
     let visited = tree::visit(client, root, Watch::No, |path| {
-        in_flight.push_back(client.set_acl(path, acl, version));
+        in_flight.push_back((path.to_owned(), client.set_acl(path, acl, version)));
         let surplus = in_flight.len().saturating_sub(ACLS_IN_FLIGHT_MAX);
         in_flight.drain(..surplus).try_for_each(&mut wait)
     });

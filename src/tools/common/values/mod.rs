@@ -119,6 +119,16 @@ pub(crate) fn path(text: &str) -> anyhow::Result<String> {
     Ok(znode_path(text)?)
 }
 
+/// Parses the path of a znode that a command overwrites or deletes. `/jobs/$NAME` with an empty variable must not mean `/jobs`.
+pub(crate) fn exact_path(text: &str) -> anyhow::Result<String> {
+    let path = path(text)?;
+    anyhow::ensure!(
+        path == text,
+        "it ends with a slash, so a name may be missing; to mean {path} itself, leave the slash out"
+    );
+    Ok(path)
+}
+
 /// Parses a number of bytes, with or without a unit.
 pub(crate) fn size<T: TryFrom<u64>>(text: &str) -> anyhow::Result<T> {
     parse_size(unquoted(text)).and_then(|bytes| bytes.try_into().ok()).with_context(|| format!("expected {SIZES}"))

@@ -18,7 +18,7 @@ use crate::common::values;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-    Each name is on a line of its own, in sorted order. The exit status is 1 if the znode does not exist, or a part of the subtree \
+    Each name is on a line of its own, and siblings are sorted. The exit status is 1 if the znode does not exist, or a part of the subtree \
     cannot be listed.\n\n\
     Examples:\n  \
     zkd ls /brokers/ids\n  \

@@ -9,6 +9,7 @@ use std::process::ExitCode;
 
 use anyhow::{anyhow, ensure};
 use zkd_client::{Client, ClientError};
+use zkd_core::wire::path::RESERVED;
 use zkd_core::wire::proto::{ErrorCode, Stat};
 use zkd_io::terminal::interrupt::Interrupt;
 
@@ -42,6 +43,14 @@ fn in_session(
 }
 
 impl Session<'_> {
+    fn refuse_reserved(&self, path: &str) -> anyhow::Result<()> {
+        ensure!(
+            !RESERVED.contains(&&*self.client.server_path(path)),
+            "nothing was changed: {path} belongs to the server"
+        );
+        Ok(())
+    }
+
     /// An error with what the user can do about it.
     fn explain(&self, error: ClientError) -> anyhow::Error {
         match &error {

@@ -14,7 +14,7 @@ use zkd_core::wire::proto::{ErrorCode, Stat};
 use zkd_io::terminal::print_error_line;
 
 use super::super::live_znode::{create_with_ancestors, exists};
-use super::super::request_size::CLIENT_BYTES_MAX;
+use super::super::request_size::{CLIENT_BYTES_MAX, is_accepted};
 use super::{Session, check_version, in_session};
 use crate::common::connect_args::ConnectArgs;
 use crate::common::contract::{DRY_RUN, Outcome};
@@ -22,6 +22,8 @@ use crate::common::values;
 
 /// How often the command begins again because another client has created or deleted the znode meanwhile.
 const ATTEMPTS_MAX: usize = 10;
+/// The bytes of a `setData` request besides its path and its data.
+const SET_DATA_BYTES: usize = 20;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -33,7 +35,7 @@ const ATTEMPTS_MAX: usize = 10;
     zkd put /app/counter 8 --if-version 7")]
 pub struct PutArgs {
     /// The znode.
-    #[arg(value_parser = values::path)]
+    #[arg(value_parser = values::exact_path)]
     path: String,
     /// Its data. Without a value, all bytes of standard input are stored, including a last line end.
     #[arg(allow_negative_numbers = true)]
@@ -58,6 +60,15 @@ pub fn run(args: &PutArgs) -> anyhow::Result<ExitCode> {
     };
     ensure!(data.len() < CLIENT_BYTES_MAX, "nothing was changed: zkd put sends at most 64 MiB");
     in_session(&args.connect, &args.path, |session| {
+        if args.path != "/" {
+            session.refuse_reserved(&args.path)?;
+        }
+        // Asking first keeps a dry run truthful, and leaves no new parents behind.
+        let bytes = data.len() + session.client.server_path(&args.path).len() + SET_DATA_BYTES;
+        ensure!(
+            is_accepted(session.client, bytes)?,
+            "nothing was changed: the server accepts no request of {bytes} bytes; raise jute.maxbuffer on all servers"
+        );
         let put = Put { session, args, data: &data };
         for _ in 0..ATTEMPTS_MAX {
             if let Some(outcome) = put.attempt()? {

@@ -8,7 +8,6 @@ use serde_json::json;
 use zkd_client::admin_api::sessions::counted;
 use zkd_client::tree::{DELETE_BATCH, DeleteError, StatReader, TreeWalk, WalkedZnode, delete_all};
 use zkd_client::{ClientError, Watch};
-use zkd_core::wire::path::RESERVED;
 use zkd_core::wire::proto::ErrorCode;
 use zkd_io::terminal::interrupt::Interrupted;
 
@@ -27,7 +26,7 @@ use crate::common::values;
     zkd rm -r /jobs/done --dry-run")]
 pub struct RmArgs {
     /// The znode.
-    #[arg(value_parser = values::path)]
+    #[arg(value_parser = values::exact_path)]
     path: String,
     /// Also delete all znodes below it, including ephemeral ones.
     #[arg(long, short, short_alias = 'R')]
@@ -47,8 +46,7 @@ pub fn run(args: &RmArgs) -> anyhow::Result<ExitCode> {
     // This is also what a script passes if a variable in "/$NAME" is empty.
     ensure!(path != "/", "nothing was changed: the root cannot be deleted; name the znodes below it");
     in_session(&args.connect, path, |session| {
-        let is_reserved = RESERVED.contains(&&*session.client.server_path(path));
-        ensure!(!is_reserved, "nothing was changed: {path} belongs to the server");
+        session.refuse_reserved(path)?;
         let deleted = match find_descendants(session, args)? {
             None => 0,
             Some(descendants) if args.dry_run => descendants.len() + 1,
