@@ -18,7 +18,6 @@
 
 mod disk_space;
 mod files;
-mod lag;
 mod learners;
 mod namespaces;
 mod number;
@@ -38,7 +37,6 @@ use parking_lot::Mutex;
 
 pub use disk_space::DiskSpaceMetrics;
 pub use files::{FileMetrics, UnsavedMembers};
-pub use lag::ReplicationLag;
 pub use learners::{
     ConnectedLearner, ConnectedLearners, LearnerMetrics, LearnersMetrics, ListedLearner, ObserverConnection,
 };
@@ -138,8 +136,6 @@ pub struct Metrics {
     pub learners: LearnersMetrics,
     /// The learners that are connected to this server now.
     pub connected_learners: ConnectedLearners,
-    /// How far this server is behind its leader.
-    pub lag: ReplicationLag,
     /// Memory, and the requests that limits have refused or delayed.
     pub overload: Arc<OverloadMetrics>,
     /// The space on the volumes.
@@ -165,7 +161,6 @@ impl Default for Metrics {
             namespaces: Arc::default(),
             learners: LearnersMetrics::default(),
             connected_learners: ConnectedLearners::default(),
-            lag: ReplicationLag::default(),
             overload: Arc::default(),
             disk_space: DiskSpaceMetrics::default(),
             repair: RepairMetrics::default(),

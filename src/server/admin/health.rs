@@ -32,7 +32,7 @@ pub(super) fn own_state(view: &ServerView) -> MemberState {
 pub(super) fn harmful_lag(view: &ServerView) -> Option<Millis> {
     let (shortest_ms, _) = view.settings.get().session_timeouts_ms();
     let harmless = (SessionTimeout(shortest_ms).duration() / 2).max(Millis(1000));
-    view.metrics.lag.at(view.clock.now().instant).filter(|lag| *lag > harmless)
+    view.pulse.lag.at(view.clock.now().instant).filter(|lag| *lag > harmless)
 }
 
 /// The results of all checks of one probe.
@@ -114,7 +114,9 @@ mod tests {
         );
         assert!(Checks::live(None).passed() && !Checks::ready(None).passed());
         let follower = member_view(Mode::Follower, None);
-        follower.pulse.beat(follower.clock.now().instant, false);
+        let now = follower.clock.now().instant;
+        follower.pulse.note_commits(now, 0, false);
+        follower.pulse.beat(now, false);
         assert_eq!(Checks::ready(Some(&follower)).text(true).lines().last(), Some("readyz check passed"));
     }
 }

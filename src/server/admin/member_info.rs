@@ -61,7 +61,7 @@ pub(super) fn member_info(view: &ServerView, reader: &PathReader) -> MemberInfo 
     let closed_ports = view.connections.closed_ports.lock().clone();
     warnings.extend(closed_ports.into_iter().flatten().map(|address| Warning::ClosedClientPort { address }));
     let Now { instant: now, wall } = view.clock.now();
-    let lag = if role_status.mode == Mode::Leader { Some(Millis::ZERO) } else { view.metrics.lag.at(now) };
+    let lag = if role_status.mode == Mode::Leader { Some(Millis::ZERO) } else { view.pulse.lag.at(now) };
     warnings.extend(harmful_lag(view).map(|lag| Warning::Lags { lag }));
     let texts = |reader: &PathReader| -> Vec<_> {
         warnings.iter().map(|warning| warning.text(|path| reader.may_name(&view.database.read(), path))).collect()

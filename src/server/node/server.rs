@@ -172,7 +172,7 @@ impl Server {
         };
         let task = EventLoop::new(peer, executor, Arc::clone(&view.clock))?;
         let now = view.clock.now().instant;
-        view.pulse.note_commits(now, zkd_core::wire::ids::Zxid::ZERO, false);
+        view.pulse.note_commits(now, 0, false);
         view.pulse.beat(now, false);
         let event_loop_task = threads.event_loop.spawn(task.run(inbox));
         let reloader = start_reloader(live_settings)?;

@@ -125,7 +125,7 @@ impl Clients {
             // No connection would be held, so there is nothing to find out.
             self.upstream = Upstream::WithoutLeases { reached_at: now.instant };
             self.probe_answered_at = Some(now.instant);
-            peer.config.metrics.lag.forget();
+            peer.database.read().pulse.lag.forget();
         } else if self.probe_at.is_none_or(|at| now.instant >= at) {
             self.probe_at = Some(now.instant + peer.config.settings.tick() / 4);
             peer.outbox.send_to_leader(&Packet::Request(LearnerRequest::probe()));
@@ -137,7 +137,7 @@ impl Clients {
     /// a probe counts only if it was sent soon after a response.
     pub(super) fn probe_answered(&mut self, peer: &PeerState, now: Now, sent_at: Instant) {
         // The response has waited behind the leader's txns, as a heartbeat does. The leader pings twice in a tick.
-        peer.config.metrics.lag.note(sent_at, now.instant, now.since(sent_at) + peer.config.settings.tick());
+        peer.database.read().pulse.lag.note(sent_at, now.instant, now.since(sent_at) + peer.config.settings.tick());
         let previous_at = self.probe_answered_at.replace(now.instant).unwrap_or(Instant::ORIGIN);
         if let Upstream::WithoutLeases { reached_at } = &mut self.upstream
             && sent_at >= previous_at

@@ -166,7 +166,7 @@ impl EventLoop {
         let files = &self.executor.files;
         let disk_has_work = !files.is_idle() || files.waiting_bytes() > 0;
         let pulse = &self.executor.clients.pulse;
-        pulse.note_commits(now, self.peer.committed(), self.peer.awaits_commit());
+        pulse.note_commits(now, self.peer.committed().0, self.peer.awaits_commit());
         pulse.beat(now, disk_has_work);
     }
 

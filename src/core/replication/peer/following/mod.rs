@@ -250,7 +250,7 @@ impl Learner {
     /// Ends the role.
     pub(super) fn leave(&self, peer: &mut PeerState) {
         peer.outbox.close_leader();
-        peer.config.metrics.lag.forget();
+        peer.database.read().pulse.lag.forget();
         if self.serving().is_some_and(|serving| serving.observers.is_some()) {
             Observers::leave(peer);
         }

@@ -60,7 +60,7 @@ impl Serving {
         peer.database.read().confirm(if leader.has_leases() { Some(Instant::ORIGIN) } else { None });
         if leader.has_leases() {
             // Even the first heartbeat may be long in returning.
-            peer.config.metrics.lag.note(now.instant, now.instant, peer.heartbeat_interval());
+            peer.database.read().pulse.lag.note(now.instant, now.instant, peer.heartbeat_interval());
         }
         peer.fit_data_limit_to_tree();
         if leader.is_zkd() {
@@ -183,7 +183,7 @@ impl Serving {
         // Sessions that the leader had expired by then must not get a new lease.
         self.apply(peer, now);
         let sent_at = sent_at.min(now.instant);
-        peer.config.metrics.lag.note(sent_at, now.instant, peer.heartbeat_interval());
+        peer.database.read().pulse.lag.note(sent_at, now.instant, peer.heartbeat_interval());
         confirm(peer, now, sent_at);
         if self.last_expiry <= peer.log.committed
             && let Some(observers) = &mut self.observers

@@ -1,10 +1,13 @@
 //! The progress of a server, which its threads share: probes, heartbeats and background work act on it.
 
+mod lag;
+
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
+pub use lag::ReplicationLag;
+
 use crate::time::{AtomicInstant, Instant, Millis};
-use crate::wire::ids::Zxid;
 
 /// A task or thread is considered stalled after this time without progress. Slow disks can take seconds.
 const HANGS_AFTER: Millis = Millis(30_000);
@@ -14,6 +17,8 @@ const STALLS_AFTER: Millis = Millis(5000);
 /// The progress of the event loop, the log thread and the clients. Unlike the metrics, it is never reset.
 #[derive(Debug, Default)]
 pub struct Pulse {
+    /// How far this server is behind its leader.
+    pub lag: ReplicationLag,
     /// When the event loop last handled its inputs.
     event_loop_at: AtomicInstant,
     /// When the log thread last had nothing to do, or had finished something.
@@ -45,10 +50,10 @@ impl Pulse {
         }
     }
 
-    /// Records the last committed txn. `is_waiting`: a later one is proposed.
-    pub fn note_commits(&self, now: Instant, committed: Zxid, is_waiting: bool) {
-        if !is_waiting || self.committed.load(Relaxed) != committed.0 {
-            self.committed.store(committed.0, Relaxed);
+    /// Records the zxid of the last committed txn. `is_waiting`: a later one is proposed.
+    pub fn note_commits(&self, now: Instant, committed: i64, is_waiting: bool) {
+        if !is_waiting || self.committed.load(Relaxed) != committed {
+            self.committed.store(committed, Relaxed);
             self.commit_at.store(now, Relaxed);
         }
     }
@@ -155,7 +160,7 @@ mod tests {
             (70_000, 3, true, false),
         ] {
             let now = Instant::from_millis(millis);
-            pulse.note_commits(now, Zxid(committed), is_waiting);
+            pulse.note_commits(now, committed, is_waiting);
             pulse.beat(now, false);
             assert_eq!(pulse.are_writes_stalled(), is_stalled, "at {millis}");
         }
