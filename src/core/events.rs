@@ -140,7 +140,7 @@ events! {
         => Other("brought {} up to date", name(server)),
         INFO in "replication::peer::leading::broadcast" (server, observer, "a server follows this leader");
     MemberLeft { server: Option<i64>, observer: bool }
-        => Other("lost its connection to {}", name(server)),
+        => Role("lost its connection to {}", name(server)),
         INFO in "replication::peer::leading" (server, observer, "a server no longer follows this one");
     ObserverJoined { observer: Option<i64> }
         => Other("brought {} up to date, as its observer master", name(observer)),

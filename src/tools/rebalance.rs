@@ -3,14 +3,13 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::ensure;
 use clap::Args;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use zkd_client::admin_api::Rebalance;
 use zkd_client::admin_api::http_client::ActionEvent;
 use zkd_client::admin_api::overview::{Member, Overview};
-use zkd_client::admin_api::rebalance::{ClientShare, RebalancePasses, balanced_clients, overloaded};
+use zkd_client::admin_api::rebalance::{ClientShare, RebalancePasses, RebalanceVerdict, balanced_clients};
 use zkd_io::terminal::print_error_line;
 use zkd_io::terminal::safe_text::Safe;
 
@@ -44,12 +43,8 @@ pub struct RebalanceArgs {
 pub fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     let remote = args.connect.open()?;
     let before = remote.overview()?;
-    ensure!(
-        before.members.iter().filter_map(balanced_clients).count() >= 2,
-        "there is nothing to rebalance: fewer than two members are known to take clients. {}",
-        before.verdict.text
-    );
-    let (mut after, mut passes) = (before.clone(), RebalancePasses::default());
+    let mut passes = RebalancePasses::new(&before, args.dry_run).map_err(anyhow::Error::msg)?;
+    let mut after = before.clone();
     let request = Rebalance { over: args.over, dry_run: args.dry_run };
     let print = |event| {
         if let ActionEvent::Progress(text) = event {
@@ -59,28 +54,19 @@ pub fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     while let Some(members) = passes.next(&after) {
         let results = remote.block_on(join_all(members.iter().map(|member| remote.call(member, &request, print))));
         for (member, result) in members.iter().zip(results) {
-            let failed = |error| format!("{} has not rebalanced: {error:#}.", member.name());
-            passes.note(member.id, result.map(|(done, _)| done).map_err(failed));
+            passes.note(member, result.map(|(done, _)| done).map_err(|error| format!("{error:#}")));
         }
         if args.dry_run {
             break;
         }
         after = remote.overview()?;
     }
-    let RebalancePasses { notes, has_failed, lost, .. } = passes;
-    let is_even = overloaded(&after).is_empty();
-    let verdict = match (is_even, overloaded(&before).is_empty(), args.dry_run) {
-        (true, true, _) => "Nothing to do: the clients are spread evenly.",
-        (true, false, _) => "The clients are spread evenly now.",
-        (false, _, true) => "Nothing was changed.",
-        (false, _, false) => "The clients could not be spread evenly.",
-    };
+    let RebalanceVerdict { message, even, lost, is_success } = passes.verdict(&before, &after);
     let rows: Vec<_> = after.members.iter().map(|member| row(member, &before, &after)).collect();
-    let notes: String =
-        notes.values().filter(|_| !is_even || lost > 0).map(|note| format!("{}\n", Safe(note))).collect();
-    let message = format!("{}\n{notes}{verdict}", table(&rows, args.dry_run));
-    let success = remote.finish(&json!({ "message": message, "even": is_even, "lost": lost, "members": rows }))?;
-    Ok(if is_even || args.dry_run && !has_failed { success } else { ExitCode::FAILURE })
+    let lines: Vec<_> = message.lines().map(|line| Safe(line).to_string()).collect();
+    let message = format!("{}\n{}", table(&rows, args.dry_run), lines.join("\n"));
+    let success = remote.finish(&json!({ "message": message, "even": even, "lost": lost, "members": rows }))?;
+    Ok(if is_success { success } else { ExitCode::FAILURE })
 }
 
 fn row(member: &Member, before: &Overview, after: &Overview) -> Value {

@@ -7,7 +7,11 @@ import { members, nameOf } from "./overview.js";
 /** @typedef {import("./main.js").Visit} Visit */
 /** @typedef {import("./overview.js").Member} Member */
 /** @typedef {import("./dialog.js").Form} Form */
+/** @typedef {import("./types").MembersChanged} MembersChanged */
 /** @typedef {{ key: string, old: string | null, new: string | null }} Setting */
+
+const LEAVES_OBSERVER = "If you stop now, the change stays unfinished: the new server remains an observer, without a vote. " +
+  "Make the same change again to finish it, or remove that server.";
 
 /** @param {string} name @param {string} text */
 const checkbox = (name, text) => element("label", { class: "check" }, element("input", { type: "checkbox", name, value: "true" }), text);
@@ -28,7 +32,7 @@ export function ensembleActions(visit) {
   const takingClients = answering.filter((member) => member.serves && !member.draining && member.admin);
   return [
     isEnsemble && actionButton(visit, "Move the leader", () => moveLeader(visit)),
-    isEnsemble && takingClients.length > 0 && actionButton(visit, "Rebalance", () => rebalance(takingClients)),
+    isEnsemble && takingClients.length > 0 && actionButton(visit, "Rebalance", rebalance),
     answering.length > 0 && actionButton(visit, "Reload", () => reload(answering)),
     isEnsemble && actionButton(visit, "Add a member", () => addMember(visit)),
   ];
@@ -59,6 +63,7 @@ function moveLeader({ access }, to) {
     route: "leader_move",
     fields: [labelled("New leader", choice)],
     calls: on([members().find((member) => member.role === "leader" && member.admin)?.id ?? access.member]),
+    pinned: ({ to: successor }) => ({ to: String(successor) }),
     confirm: "Move the leader",
   });
 }
@@ -74,7 +79,7 @@ function drain(id) {
     fields: [pace(), force()],
     calls: on([id]),
     details: ({ remaining_clients: clients }) => clients?.length > 0 && table("Remaining clients", columns, clients),
-    isIncomplete: (result) => !result.may_stop,
+    isFailure: (result) => !result.may_stop,
     confirm: "Drain",
   });
 }
@@ -90,16 +95,15 @@ function resume(id) {
   });
 }
 
-/** @param {Member[]} serving */
-function rebalance(serving) {
+function rebalance() {
   operate({
     title: "Rebalance the clients",
     about: "Members with more than their share gradually close connections. These clients keep their sessions, and connect to another member. " +
       "It stops if you close this dialog.",
     route: "rebalance",
     fields: [pace()],
-    calls: on(serving.map((member) => member.id)),
-    isIncomplete: (result) => !result.even,
+    calls: on(members().map((member) => member.id)),
+    isWarning: (result) => !result.even,
     confirm: "Rebalance",
   });
 }
@@ -118,7 +122,8 @@ function reload(chosen) {
     calls: on(chosen.map((member) => member.id)),
     details: ({ applied = [], needs_restart = [], warnings = [] }) => element("div", {}, changes("Setting", applied),
       changes("Needs a restart", needs_restart), ...warnings.map((/** @type {string} */ text) => element("div", { class: "warn" }, ...prose(text)))),
-    isIncomplete: (result) => result.needs_restart?.length > 0,
+    isWarning: (result) => result.needs_restart?.length > 0,
+    plan: ({ applied, needs_restart }) => [applied, needs_restart],
     confirm: "Reload",
   });
 }
@@ -129,11 +134,16 @@ function reload(chosen) {
  * @param {number} [leaving]
  */
 function membership({ access }, leaving) {
-  const other = members().find((member) => member.id !== leaving && member.serves && member.admin);
-  const through = access.member === leaving && other ? other.id : access.member;
+  const staying = members().filter((member) => member.id !== leaving);
+  const other = staying.find((member) => member.serves && member.admin);
+  const through = other && !staying.some((member) => member.id === access.member) ? other.id : access.member;
   return {
     calls: on([through], leaving === undefined ? {} : { id: String(leaving) }),
-    isAll: (/** @type {{ outcome: string }} */ { outcome }) => outcome !== "planned",
+    isAll: (/** @type {MembersChanged} */ { outcome }) => outcome !== "planned",
+    isFailure: (/** @type {MembersChanged} */ { outcome }) => outcome === "manual",
+    // The result of a dry run has the version that it began from.
+    pinned: (/** @type {MembersChanged} */ { config_version }) => ({ version: config_version }),
+    plan: (/** @type {MembersChanged} */ { config_version, entries }) => [config_version, entries],
   };
 }
 
@@ -153,6 +163,7 @@ function addMember(visit) {
     route: "member_add",
     fields: newMemberFields("New member"),
     ...membership(visit),
+    ifInterrupted: LEAVES_OBSERVER,
     confirm: "Add the member",
   });
 }
@@ -165,6 +176,7 @@ function replaceMember(visit, id) {
     route: "member_replace",
     fields: newMemberFields("Its replacement"),
     ...membership(visit, id),
+    ifInterrupted: LEAVES_OBSERVER,
     confirm: `Replace server ${id}`,
     isDangerous: true,
   });

@@ -24,7 +24,16 @@ export const NOBODY = { user: null, token: null, member: null, may_read: false, 
 let token = null;
 
 /** The server has answered, with an error. */
-export class Refusal extends Error {}
+export class Refusal extends Error {
+  /** @param {string} text @param {number} status */
+  constructor(text, status) {
+    super(text);
+    this.status = status;
+  }
+}
+
+/** Whether a change was refused because the znode is no longer what the page has shown. @param {unknown} error */
+export const isOutdated = (error) => error instanceof Refusal && error.status === 412;
 
 /** @param {string} path @param {object | undefined} body @param {AbortSignal} signal */
 async function send(path, body, signal) {
@@ -36,7 +45,7 @@ async function send(path, body, signal) {
   if (response.ok) return response;
   if (response.status === 401) dispatchEvent(new Event("loggedout"));
   const { error } = await response.json().catch(() => ({}));
-  throw new Refusal(error || `The server returned HTTP status ${response.status}.`);
+  throw new Refusal(error || `The server returned HTTP status ${response.status}.`, response.status);
 }
 
 /** @param {string} path @param {object | undefined} body @param {number} ms */
@@ -78,6 +87,8 @@ export async function act(route, calls, onLine, stop) {
   const silence = new AbortController();
   let timer = setTimeout(() => silence.abort(), SILENCE_MS);
   let running = calls.length;
+  let isMerged = false;
+  let isWhole = false;
   try {
     const response = await send("act", { route, calls }, AbortSignal.any([silence.signal, ...(stop ? [stop] : [])]));
     const reader = /** @type {ReadableStream} */ (response.body).pipeThrough(new TextDecoderStream()).getReader();
@@ -89,17 +100,19 @@ export async function act(route, calls, onLine, stop) {
       rest = texts.pop() ?? "";
       for (const line of texts.map((text) => JSON.parse(text)).filter((line) => "member" in line || "merged" in line)) {
         if ("result" in line || "error" in line) running -= 1;
+        isMerged ||= "merged" in line;
         onLine(line);
       }
     }
+    isWhole = true;
   } catch (error) {
     if (error instanceof Refusal) throw error;
-    // A rebalance goes on after each member's first result.
-    running = calls.length;
   } finally {
     clearTimeout(timer);
   }
-  if (running > 0 && !stop?.aborted) throw new Error("The connection to this server was lost before the result came.");
+  // A rebalance calls a member any number of times, and ends with a merged line.
+  const isComplete = isMerged || (isWhole && running <= 0);
+  if (!isComplete && !stop?.aborted) throw new Error("The connection to this server was lost before the result came.");
 }
 
 /**

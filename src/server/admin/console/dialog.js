@@ -1,5 +1,6 @@
 // Dialogs with a form.
-import { button, element, message, render } from "./dom.js";
+import { button, element, message, render, visible } from "./dom.js";
+import { redraw } from "./feed.js";
 
 /** @typedef {Record<string, string>} Form The values of the fields, by name. */
 
@@ -10,16 +11,29 @@ import { button, element, message, render } from "./dom.js";
  * @param {string} action the text of `confirm`
  */
 export function openDialog(title, content, action) {
-  const confirm = element("button", { type: "submit", class: "main" }, action);
-  const cancel = button("Cancel", () => dialog.close());
-  const form = element("form", {}, element("h2", { id: "dialog-title" }, title), ...content, element("p", { class: "buttons" }, cancel, confirm));
+  // The second click of a double click would confirm a dry run or a conflict that nobody has read.
+  const confirm = element("button", { type: "submit", class: "main", onclick: (event) => event.detail < 2 }, action);
+  const cancel = button("Cancel", () => dismiss(dialog));
+  const form = element("form", {}, element("h2", {}, title), ...content, element("p", { class: "buttons" }, cancel, confirm));
   /** @type {HTMLDialogElement} */
-  const dialog = element("dialog", { "aria-labelledby": "dialog-title", onclose: () => dialog.remove() }, form);
+  const dialog = element("dialog", { "aria-label": visible(title) }, form);
+  dialog.onclose = () => {
+    dialog.remove();
+    redraw();
+  };
   document.body.append(dialog);
   dialog.showModal();
   /** @returns {Form} */
   const values = () => Object.fromEntries([...new FormData(form)].map(([name, value]) => [name, String(value)]));
   return { dialog, form, confirm, cancel, values };
+}
+
+/**
+ * Closes a dialog as the Escape key does, so that it can object.
+ * @param {HTMLDialogElement} dialog
+ */
+export function dismiss(dialog) {
+  if (dialog.dispatchEvent(new Event("cancel", { cancelable: true }))) dialog.close();
 }
 
 /**

@@ -4,7 +4,7 @@ import { accessPage } from "./access.js";
 import { NOBODY, change, session } from "./api.js";
 import { applicationsPage } from "./applications.js";
 import { dataPage } from "./data.js";
-import { ask, tell } from "./dialog.js";
+import { ask, dismiss, tell } from "./dialog.js";
 import { button, element, labelled, message, part, prose, quiet, render, visible } from "./dom.js";
 import { ensemblePage } from "./ensemble.js";
 import { eventsPage } from "./events.js";
@@ -84,7 +84,9 @@ function poll() {
 }
 
 function draw() {
-  if ((rights.value || rights.error) && (!open || open.rights !== JSON.stringify(rights.value))) openPage();
+  // A dialog belongs to its page, and goes on after a new login.
+  const isOutdated = !open || (open.rights !== JSON.stringify(rights.value) && !document.querySelector("dialog"));
+  if ((rights.value || rights.error) && isOutdated) openPage();
   if (!open) return;
   const { title, tone } = verdict();
   document.title = visible(`${open.page.title} – ${tone === "good" ? "" : `${title} – `}zkd`);
@@ -149,7 +151,7 @@ async function logOut() {
 }
 
 addEventListener("hashchange", () => {
-  document.querySelector("dialog")?.close();
+  document.querySelectorAll("dialog").forEach(dismiss);
   followLink();
   const { name, rest } = place();
   if (open?.name === name && open.page.move) {
@@ -162,7 +164,11 @@ addEventListener("hashchange", () => {
   draw();
 });
 addEventListener("redraw", draw);
-addEventListener("loggedout", () => rights.refresh());
+addEventListener("loggedout", () => {
+  rights.refresh();
+  // The button for that is behind the dialog, and closing the dialog would lose the user's input.
+  if (document.querySelector("dialog") && !document.querySelector("dialog[aria-label='Log in']")) logIn();
+});
 document.addEventListener("visibilitychange", draw);
 part("skip").onclick = () => main.focus();
 setInterval(poll, 250);

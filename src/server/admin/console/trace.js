@@ -38,7 +38,7 @@ export function tracePage(visit) {
   const only = select({}, [["", "Everything"], ["read", "Reads"], ["write", "Writes"], ["notification", "Notifications"]]);
   const toggle = element("button", { type: "submit", class: "main" }, "Start");
   const output = element("section", { id: "trace" });
-  const fresh = () => ({ latest: /** @type {Traced[]} */ ([]), count: 0, dropped: 0, members: 0, problems: /** @type {string[]} */ ([]), endedMs: 0 });
+  const fresh = () => ({ latest: /** @type {Traced[]} */ ([]), count: 0, dropped: 0, members: new Set(), problems: /** @type {string[]} */ ([]), endedMs: 0 });
   /** @type {ReturnType<typeof fresh> | undefined} */
   let seen;
   /** @type {AbortController | undefined} */
@@ -52,8 +52,8 @@ export function tracePage(visit) {
     try {
       const calls = (await memberIds()).map((member) => ({ member, parameters: { ...LIMITS, ...Object.fromEntries(chosen) } }));
       await act("trace", calls, ({ member, progress, item, result, error }) => {
-        if (progress) mine.members += 1;
-        if (result) mine.members -= 1;
+        if (progress) mine.members.add(member);
+        if (result || error) mine.members.delete(member);
         if (error) mine.problems.push(`${nameOf(member)} is not traced: ${error}`);
         if (item?.kind === "dropped") mine.dropped += item.count;
         else if (item) {
@@ -79,7 +79,7 @@ export function tracePage(visit) {
     for (const field of [path, session, only]) field.disabled = Boolean(running);
     if (!seen) return render(output, quiet("A trace shows who reads, writes and is notified at or below a path, on all members. It ends after five minutes."));
     const { latest, count, dropped, problems, endedMs } = seen;
-    const state = running ? `Tracing on ${counted(seen.members, "member")}` : `Ended at ${clock(endedMs)}`;
+    const state = running ? `Tracing on ${counted(seen.members.size, "member")}` : `Ended at ${clock(endedMs)}`;
     const rows = [...latest].sort((one, other) => one.time_ms - other.time_ms).reverse().slice(0, SHOWN_MAX);
     render(output, ...problems.map((text) => notice("warn", text)),
       element("p", { role: "status" }, element("span", { class: `badge ${running ? "good" : "plain"}` }, state), ` ${counted(count, "event")}`,

@@ -51,6 +51,11 @@ pub(super) async fn carry_out(
             ChangeStep::AddObserver(new, staged) => {
                 (current, since) = (reconfigure(call, &current, &staged).await?, Instant::now());
                 call.progress(format!("Added server.{}={new}", new.id));
+                call.progress(format!(
+                    "If you stop waiting, server {} remains an observer; {}.",
+                    new.id,
+                    continue_or_undo(new.id)
+                ));
             }
             ChangeStep::AwaitObserver(_) | ChangeStep::CaughtUp(_) if call.is_abandoned() => {
                 return Err(halted("the caller has disconnected".to_owned()));
@@ -66,9 +71,9 @@ pub(super) async fn carry_out(
                 }
                 let Some(left) = wait.checked_sub(since.elapsed()) else {
                     return Err(ApiError::failed(format!(
-                        "server {id} has not caught up within {} s ({state}), and remains an observer; {CONTINUE}, or undo it \
-                         with `zkd member remove {id}`",
-                        wait.as_secs()
+                        "server {id} has not caught up within {} s ({state}), and remains an observer; {}",
+                        wait.as_secs(),
+                        continue_or_undo(id)
                     )));
                 };
                 if Instant::now() >= next_report {
@@ -110,6 +115,10 @@ pub(super) async fn carry_out(
         }
         sleep(POLL_INTERVAL).await;
     }
+}
+
+fn continue_or_undo(id: i64) -> String {
+    format!("{CONTINUE}, or undo it with `zkd member remove {id}`")
 }
 
 /// Why a new server is not ready.

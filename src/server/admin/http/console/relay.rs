@@ -2,7 +2,7 @@
 //! too few connections to have one for each member.
 //!
 //! Each line of the response is a JSON object with `member`, and `progress`, `item`, `result` or `error`. The line `{}` only shows
-//! that this server is alive. A last line with `merged` has the combined lists of all members.
+//! that this server is alive. A last line with `merged` has the combined lists of all members, or the verdict on a rebalance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use zkd_client::admin_api::access::AccessList;
 use zkd_client::admin_api::http_client::{ActionEvent, AdminError, Connector};
 use zkd_client::admin_api::overview::{Member, Overview};
 use zkd_client::admin_api::parameters::{Parameters, read};
-use zkd_client::admin_api::rebalance::RebalancePasses;
-use zkd_client::admin_api::{Action, AppList, ListAccess, ListApps, ListSessions, Rebalance};
+use zkd_client::admin_api::rebalance::{RebalancePasses, RebalanceVerdict};
+use zkd_client::admin_api::{Action, AppList, ListAccess, ListApps, ListSessions, Rebalance, Rebalanced};
 
 use super::super::super::actions::line;
 use super::super::super::view::ServerView;
@@ -75,7 +75,7 @@ pub(in super::super) async fn act(HttpCall { admin, visitor, request, .. }: Http
     // When the response is dropped, the members see their caller disconnect.
     tokio::spawn(async move {
         tokio::select! {
-            () = relay.run(&calls, changes) => {}
+            () = relay.run(&calls) => {}
             () = heartbeat(&relay.lines) => {}
             _ = relay.visitor.loses(&relay.view, Rights::Operator), if !changes => {}
             () = relay.lines.closed() => {}
@@ -95,9 +95,13 @@ struct Relay {
 }
 
 impl Relay {
-    async fn run(&self, calls: &[(Option<i64>, Parameters)], changes: bool) {
+    async fn run(&self, calls: &[(Option<i64>, Parameters)]) {
         let Some((_, parameters)) = calls.first() else { return };
-        let mut results = join_all(calls.iter().map(|(id, parameters)| self.call(*id, parameters))).await;
+        if self.route.primary() == Rebalance::NAME {
+            let _gone = self.lines.send(line(&json!({ "merged": self.rebalance(calls).await }))).await;
+            return;
+        }
+        let results = join_all(calls.iter().map(|(id, parameters)| self.call(*id, parameters))).await;
         if self.route.primary() == ListSessions::NAME
             && let Ok(request) = ListSessions::read(parameters)
         {
@@ -113,19 +117,34 @@ impl Relay {
                 |(id, list): (_, Result<_, _>)| (id, list.ok().and_then(|list| serde_json::from_value(list).ok()));
             let merged = AccessList::merge(results.into_iter().map(read).collect());
             let _gone = self.lines.send(line(&json!({ "merged": merged }))).await;
-        } else if self.route.primary() == Rebalance::NAME && changes {
-            let mut passes = RebalancePasses::default();
-            passes.next(&self.overview);
-            loop {
-                for (id, result) in results {
-                    passes.note(id, result.map(|json| serde_json::from_value(json).unwrap_or_default()));
-                }
-                let overview = self.view.peers.overview(&self.view).await;
-                let Some(mut members) = passes.next(&overview) else { return };
-                members.retain(|member| calls.iter().any(|(id, _)| *id == member.id));
-                results = join_all(members.iter().map(|member| self.call(member.id, parameters))).await;
-            }
         }
+    }
+
+    /// Calls only the members that have too many clients, as often as `zkd rebalance` would.
+    async fn rebalance(&self, calls: &[(Option<i64>, Parameters)]) -> RebalanceVerdict {
+        let is_dry_run = calls.iter().all(|(_, parameters)| read(parameters, "dry_run") == Ok(true));
+        let before = self.view.peers.overview(&self.view).await;
+        let mut passes = match RebalancePasses::new(&before, is_dry_run) {
+            Ok(passes) => passes,
+            Err(message) => return RebalanceVerdict { message, even: false, lost: 0, is_success: false },
+        };
+        let mut after = Arc::clone(&before);
+        while let Some(members) = passes.next(&after) {
+            let results = join_all(members.iter().map(|member| self.rebalance_member(member.id, calls))).await;
+            members.into_iter().zip(results).for_each(|(member, result)| passes.note(member, result));
+            after = self.view.peers.overview(&self.view).await;
+        }
+        passes.verdict(&before, &after)
+    }
+
+    async fn rebalance_member(
+        &self,
+        id: Option<i64>,
+        calls: &[(Option<i64>, Parameters)],
+    ) -> Result<Rebalanced, String> {
+        let planned = calls.iter().find(|(named, _)| *named == id);
+        let (_, parameters) = planned.ok_or("it was not a member when this dialog was opened")?;
+        serde_json::from_value(self.call(id, parameters).await.1?).map_err(|error| error.to_string())
     }
 
     async fn call(&self, id: Option<i64>, parameters: &Parameters) -> (Option<i64>, Result<Value, String>) {

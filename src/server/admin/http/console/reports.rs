@@ -98,11 +98,14 @@ pub(in super::super) async fn ensemble(HttpCall { admin, visitor, .. }: HttpCall
     if visitor.check(Rights::ReadZnodes).is_err() {
         Arc::make_mut(&mut overview).hide_paths();
     }
+    // This server may have been removed. A leader can outlast its entry in the static configuration.
+    let is_member =
+        |server: &&Member| overview.belongs(server) || overview.leader().is_some_and(|it| it.id == server.id);
     respond(json!({
         "verdict": overview.verdict,
         "assessment": overview.assessment(),
         "backup": overview.last_backup(),
-        "members": overview.members,
+        "members": overview.members.iter().filter(is_member).collect::<Vec<_>>(),
         "age_ms": age.as_millis() as u64,
     }))
 }
