@@ -360,6 +360,16 @@ impl AuthConfig {
         self.objection(identities, path, access).is_some_and(|objection| objection.is_enforced)
     }
 
+    /// The subtrees of a client's own applications that lie below `path`, if listing `path` itself would be a violation.
+    pub fn own_subtrees_below(&self, identities: &[Identity], path: &str) -> Vec<&str> {
+        if !self.is_application(identities) || self.objection(identities, path, PathAccess::Read).is_none() {
+            return Vec::new();
+        }
+        let rules = self.confinement.rules_of(identities);
+        let tops = rules.flat_map(|NamedRule { rule, .. }| rule.paths.iter().chain(&rule.read_paths));
+        tops.map(String::as_str).filter(|top| covers(path, top)).collect()
+    }
+
     /// Checks the rules, and counts and logs what they forbid.
     #[inline]
     pub(crate) fn check_path(

@@ -14,6 +14,7 @@ mod java_order;
 mod list_cache;
 mod net_changes;
 mod owner;
+mod partial_scan;
 mod quota;
 mod read;
 mod recent_changes;

@@ -1,24 +1,23 @@
 // The data page: a search, the tree, and one znode with its data, Stat and ACL, and what may be done with it.
-import { aclCard } from "./acl.js";
+import { aclCard, aclTable } from "./acl.js";
 import { change, read } from "./api.js";
-import { contents, decode, encode, textOf } from "./contents.js";
-import { ask, tell } from "./dialog.js";
-import { afterTyping, button, element, facts, labelled, message, notice, quiet, render } from "./dom.js";
+import { askToChange, seenAcl, seenData } from "./conflict.js";
+import { dataCard, decode } from "./contents.js";
+import { deleteSubtree, deleteZnode } from "./deletion.js";
+import { afterTyping, button, element, facts, labelled, message, notice, quiet, render, select } from "./dom.js";
+import { editor } from "./editor.js";
 import { Feed } from "./feed.js";
 import { pageAddress, sessionLink, znodeAddress, znodeLink } from "./links.js";
 import { lockedPage } from "./locked.js";
 import { showLock } from "./session.js";
-import { join, parentOf, tree } from "./tree.js";
+import { join, tree } from "./tree.js";
 import { counted, duration, number, time } from "./words.js";
 
 /**
  * @typedef {import("./types").ShownZnode} Znode
  * @typedef {Znode["owner"]} Owner
- * @typedef {(parent: string, next: string) => Promise<void>} Changed Loads the children of `parent` again, and shows `next`.
+ * @typedef {(parent: string, next?: string) => Promise<void>} Changed Loads the children of `parent` again, and shows `next` or the same znode.
  */
-
-/** How long the server may take for a whole subtree, ms. */
-const SUBTREE_MS = 120_000;
 
 /** @type {import("./main.js").PageMaker} */
 export function dataPage(visit) {
@@ -33,7 +32,7 @@ export function dataPage(visit) {
   let drawn;
 
   /** @type {Changed} */
-  async function changed(parent, next) {
+  async function changed(parent, next = path) {
     await reload(parent);
     if (next === path) await feed.refresh();
     else location.hash = znodeAddress(next);
@@ -47,8 +46,7 @@ export function dataPage(visit) {
     const head = element("div", { class: "heading" }, crumbs(path), element("div", { class: "buttons" }, again, ...(znode ? actions(znode, access, changed) : [])));
     reveal(znode ? path : "/");
     if (!znode) return details.replaceChildren(head, element("p", { class: "notice error", role: "alert" }, feed.error));
-    const data = znode.data === null ? notice("info", "You do not have permission to read the data.") : contents(decode(znode.data));
-    details.replaceChildren(head, data, statCard(znode, access), aclCard(znode, access, () => feed.refresh()));
+    details.replaceChildren(head, dataCard(znode), statCard(znode, access), aclCard(znode, access, () => feed.refresh()));
   }
   function move(/** @type {string} */ rest) {
     path = rest || "/";
@@ -125,60 +123,49 @@ function lifetime(owner) {
 
 /** @param {Znode} znode @param {import("./api.js").Access} access @param {Changed} changed */
 function actions(znode, access, changed) {
-  if (!access.may_write) return [];
-  const { path, stat } = znode;
-  const text = znode.data === null ? null : textOf(decode(znode.data));
-  const area = (/** @type {string} */ value) => labelled("Data", Object.assign(element("textarea", { name: "data", rows: "12", spellcheck: "false" }), { value }));
-  // A browser that is still sending a long request would not see the server's refusal.
-  const checked = (/** @type {string} */ data) => {
-    if (new Blob([data]).size <= access.data_bytes_max) return encode(data);
-    throw new Error(`The data are too long: this server accepts at most ${number(access.data_bytes_max)} bytes (jute.maxbuffer).`);
-  };
-  const lineEnds = text?.includes("\r") && notice("warn", "The data contain carriage returns. Saving turns them into line feeds.");
-  const edit = () => ask(`Change ${path}`, [lineEnds, area(text ?? "")], "Save", async ({ data }) => {
-    await change("set", { path, data: checked(data), version: stat.version });
-    await changed(path, path);
-  });
-  const create = () => {
-    const name = element("input", { name: "name", required: true, autofocus: true, spellcheck: "false" });
-    ask(`Create a child of ${path}`, [labelled("Name", name), area("")], "Create", async (form) => {
-      await change("create", { path: join(path, form.name), data: checked(form.data) });
-      await changed(path, join(path, form.name));
-    });
-  };
+  if (!access.may_write || !znode.acl) return [];
+  const { path, data, stat, owner } = znode;
   return [
-    text !== null && button("Change", edit),
-    znode.owner.kind !== "ephemeral" && button("Create a child", create),
-    path !== "/" && button("Delete", () => (stat.children ? deleteSubtree(path, changed) : deleteZnode(znode, changed)), "danger"),
+    data !== null && button("Change", () => changeData(znode, editor(decode(data), access.data_bytes_max), changed)),
+    owner.kind !== "ephemeral" && button("Create a child", () => createChild(znode, editor(new Uint8Array(), access.data_bytes_max), changed)),
+    path !== "/" && button("Delete", () => (stat.children ? deleteSubtree : deleteZnode)(znode, changed), "danger"),
   ];
 }
 
-/** @param {Znode} znode @param {Changed} changed */
-function deleteZnode({ path, stat, owner }, changed) {
-  const held = owner.kind === "ephemeral" && notice("warn", `Session ${owner.session} owns this ephemeral. If it is a lock, its holder may not notice the loss.`);
-  ask(`Delete ${path}?`, [held, element("p", {}, "This cannot be undone.")], "Delete", async () => {
-    await change("delete", { path, version: stat.version });
-    await changed(parentOf(path), parentOf(path));
-  }).confirm.classList.add("danger");
+/** @param {Znode} znode @param {ReturnType<typeof editor>} data @param {Changed} changed */
+function changeData(znode, data, changed) {
+  const refresh = () => changed(znode.path);
+  askToChange(znode, {
+    title: `Change ${znode.path}`,
+    fields: data.fields,
+    action: "Save",
+    actionAnyway: "Overwrite",
+    show: dataCard,
+    refresh,
+    async submit(seen) {
+      await change("set", { ...seenData(seen), data: await data.encoded() });
+      await refresh();
+    },
+  });
 }
 
-/** @param {string} path @param {Changed} changed */
-async function deleteSubtree(path, changed) {
-  /** @type {{ znodes: number, ephemerals: number } | void} */
-  const counts = await read("subtree", { path }, SUBTREE_MS).catch((error) => tell(`Cannot delete ${path}`, notice("error", message(error))));
-  if (!counts) return;
-  const { znodes, ephemerals } = counts;
-  const name = path.slice(path.lastIndexOf("/") + 1);
-  const fields = [
-    element("p", {}, `This deletes ${counted(znodes, "znode")}: ${path} and everything below it. It cannot be undone.`),
-    ephemerals > 0 && notice("warn", `The subtree has ${counted(ephemerals, "ephemeral")}: clients are probably using it.`),
-    labelled(`To confirm, type ${name}`, element("input", { name: "name", required: true, autofocus: true, autocomplete: "off", spellcheck: "false" })),
-  ];
-  // Characters that cannot be seen cannot be typed.
-  const typed = (/** @type {string} */ text) => text.replace(/[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}]|\\u\{\w+\}/gu, "");
-  ask(`Delete ${path}?`, fields, `Delete ${counted(znodes, "znode")}`, async (form) => {
-    if (typed(form.name) !== typed(name)) throw new Error("That is not the name of this znode.");
-    await change("delete_subtree", { path, znodes }, SUBTREE_MS);
-    await changed(parentOf(path), parentOf(path));
-  }).confirm.classList.add("danger");
+/** @param {Znode} parent @param {ReturnType<typeof editor>} data @param {Changed} changed */
+function createChild(parent, data, changed) {
+  const name = element("input", { name: "name", required: true, autofocus: true, spellcheck: "false" });
+  const inherited = element("div", {}, aclTable(parent));
+  const acl = select({ name: "acl", onchange: () => (inherited.hidden = acl.value === "open") },
+    [["parent", "The same as its parent's"], ["open", "Open: everybody may do everything"]]);
+  askToChange(parent, {
+    title: `Create a child of ${parent.path}`,
+    fields: [labelled("Name", name), ...data.fields, labelled("ACL", acl), inherited],
+    action: "Create",
+    actionAnyway: "Create it anyway",
+    show: aclTable,
+    refresh: () => changed(parent.path),
+    onConflict: (current) => inherited.replaceChildren(aclTable(current)),
+    async submit(seen, form) {
+      await change("create", { parent: seenAcl(seen), name: form.name, data: await data.encoded(), is_open: form.acl === "open" });
+      await changed(parent.path, join(parent.path, form.name));
+    },
+  });
 }

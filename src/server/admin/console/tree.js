@@ -15,6 +15,9 @@ export const join = (parent, name) => (parent === "/" ? `/${name}` : `${parent}/
 /** @param {string} path */
 export const parentOf = (path) => path.slice(0, path.lastIndexOf("/")) || "/";
 
+/** @param {string} path */
+export const nameIn = (path) => path.slice(path.lastIndexOf("/") + 1);
+
 /** A tree below `/`. */
 export function tree() {
   const root = branch("/", "/", 1);

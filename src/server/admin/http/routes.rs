@@ -242,7 +242,7 @@ pub(super) static ROUTES: &[AdminRoute] = &[
     page(&["ensemble"], Get, Anyone, http!(console::reports::ensemble)),
     page(&["history"], Get, Anyone, http!(console::reports::history)),
     page(&["top"], Get, Anyone, http!(console::reports::top)),
-    page(&["children"], Get, ReadZnodes, http!(console::data::children)),
+    page(&["children"], Get, ReadZnodes, http!(console::children::children)),
     page(&["znode"], Get, ReadZnodes, http!(console::data::znode)),
     page(&["search"], Get, ReadZnodes, http!(console::search::search)),
     page(&["subtree"], Get, ReadZnodes, http!(console::subtree::count)),

@@ -7,14 +7,14 @@ use serde_json::json;
 use zkd_core::database::auth::{AuthConfig, Identity};
 use zkd_core::wire::proto::{Acl, AclBytes, Perms};
 
+use super::seen::SeenZnode;
 use super::{ApiError, ApiResult, HttpCall, HttpResult, body, log_change, respond};
 
 /// A new ACL for a znode.
 #[derive(Deserialize)]
-pub(super) struct AclEdit {
-    pub(super) path: String,
-    /// The version of the ACL that the page shows.
-    version: i32,
+struct AclEdit {
+    #[serde(flatten)]
+    seen: SeenZnode,
     entries: Vec<EditedEntry>,
     /// Whether the user has confirmed the warning about losing permissions.
     #[serde(default)]
@@ -50,27 +50,25 @@ pub(super) fn shown_entry(acl: &Acl<'_>) -> ShownAcl {
 
 /// Sets the ACL. If the user would lose permissions that it takes to undo this, nothing changes and the result has a `warning`.
 pub(in super::super) async fn set_acl(HttpCall { admin, route, visitor, request }: HttpCall<'_>) -> HttpResult {
-    let AclEdit { path, version, entries, force } = body(request).await?;
-    log_change(route, visitor, &path);
+    let AclEdit { seen, entries, force } = body(request).await?;
+    log_change(route, visitor, &seen.path);
     if entries.is_empty() {
         return Err(ApiError::invalid("An ACL needs at least one entry."));
     }
     // Hashes are masked for users without the permission `admin`. The server refuses their change, so no mask is ever stored.
-    let asked = path.clone();
-    let (current, stat) = visitor.with_client(&admin.view, move |client| Ok(client.get_acl(&asked).wait()?)).await?;
-    if stat.aversion != version {
-        return Err(ApiError::outdated());
-    }
+    let asked = seen.clone();
+    let current = visitor.with_client(&admin.view, move |client| asked.check_acl(client)).await?;
     let auth = admin.view.database.read().auth().clone();
     let acl = entries.into_iter().map(|entry| resolve(entry, &current, &auth)).collect::<ApiResult<Vec<_>>>()?;
-    if let Some(warning) = lockout_warning(&path, &acl, &auth, &visitor.identities).filter(|_| !force) {
+    if let Some(warning) = lockout_warning(&seen.path, &acl, &auth, &visitor.identities).filter(|_| !force) {
         return respond(json!({ "warning": warning }));
     }
     visitor
         .with_client(&admin.view, move |client| {
-            respond(client.set_acl(&path, &acl, version).wait().map(|_| json!({}))?)
+            seen.check_changed(&client.set_acl(&seen.path, &acl, seen.version).wait()?)
         })
-        .await
+        .await?;
+    respond(json!({}))
 }
 
 fn resolve(entry: EditedEntry, current: &[Acl<'static>], auth: &AuthConfig) -> ApiResult<Acl<'static>> {

@@ -7,15 +7,21 @@ use zkd_core::wire::proto::ErrorCode;
 use super::ApiError;
 
 impl ApiError {
-    /// Somebody else has changed the znode.
+    /// Somebody else has changed the znode. The page recognises the status, and shows what the znode is now.
     pub(super) fn outdated() -> Self {
-        Self::new(StatusCode::CONFLICT, "This znode has changed since it was loaded. Reload the page.")
+        Self::new(StatusCode::PRECONDITION_FAILED, "This znode has changed since it was loaded.")
+    }
+
+    pub(super) fn no_znode(path: &str) -> Self {
+        Self::not_found(format!("{path} does not exist."))
+    }
+
+    pub(super) fn not_permitted(path: &str) -> Self {
+        Self::forbidden(format!("An ACL does not permit this operation on {path}."))
     }
 
     pub(super) fn too_long(bytes_max: usize) -> Self {
-        let text = format!(
-            "The data are too long: this server accepts at most {bytes_max} bytes for data and path together (jute.maxbuffer)."
-        );
+        let text = format!("The data are too long: this server accepts at most {bytes_max} bytes (jute.maxbuffer).");
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, text)
     }
 }
@@ -26,8 +32,8 @@ impl From<ClientError> for ApiError {
         let path = path.as_deref().unwrap_or("this znode");
         let conflict = |text: String| Self::new(StatusCode::CONFLICT, text);
         match *code {
-            ErrorCode::NO_NODE => Self::new(StatusCode::NOT_FOUND, format!("{path} does not exist.")),
-            ErrorCode::NO_AUTH => Self::forbidden(format!("An ACL does not permit this operation on {path}.")),
+            ErrorCode::NO_NODE => Self::no_znode(path),
+            ErrorCode::NO_AUTH => Self::not_permitted(path),
             ErrorCode::BAD_VERSION => Self::outdated(),
             ErrorCode::NODE_EXISTS => conflict(format!("{path} already exists.")),
             ErrorCode::NOT_EMPTY => conflict(format!("{path} has children.")),

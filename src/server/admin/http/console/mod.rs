@@ -6,12 +6,14 @@
 
 pub(super) mod acl;
 mod assets;
+pub(super) mod children;
 pub(super) mod data;
 mod error;
 mod logins;
 pub(super) mod relay;
 pub(super) mod reports;
 pub(super) mod search;
+mod seen;
 pub(super) mod subtree;
 
 use std::sync::Arc;
@@ -44,6 +46,8 @@ use super::server::{Admin, document};
 /// The longest request without the data of a znode, bytes.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// A scan of the tree releases its lock and the admin server's thread after this number of znodes.
+const ZNODES_AT_ONCE: usize = 1000;
 const TOKEN: &str = "x-console-token";
 const COOKIE_PREFIX: &str = "zkd_console_";
 const NOT_NAMED: &str = "The name or the password is wrong, or the configuration does not name this user. Run `zkd console` on this \

@@ -1,21 +1,18 @@
-//! Finds znodes by a part of their path. A user finds only what the user could reach by listing children from the root.
+//! Finds znodes by a part of their path. A user finds only what the user could reach by listing children.
 
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::super::super::path_reader::PathReader;
-use super::{HttpCall, HttpResult, parameter, respond};
+use super::{HttpCall, HttpResult, ZNODES_AT_ONCE, parameter, respond};
 
 const RESULTS_MAX: usize = 100;
 const TIME_MAX: Duration = Duration::from_secs(3);
-/// The search releases the lock of the tree and the admin server's thread after this number of znodes.
-const ZNODES_AT_ONCE: usize = 1000;
 
 /// Returns `paths`, and `is_complete` unless a limit has ended the search.
 pub(in super::super) async fn search(HttpCall { admin, visitor, request, .. }: HttpCall<'_>) -> HttpResult {
     let (text, began) = (parameter(&request, "text").unwrap_or_default().to_lowercase(), Instant::now());
-    let reader = PathReader::Client(visitor.identities.as_slice().into());
+    let reader = visitor.client_reader();
     let mut paths = Vec::new();
     let mut next = Some(0);
     while let Some(from) = next.filter(|_| paths.len() <= RESULTS_MAX && began.elapsed() < TIME_MAX) {

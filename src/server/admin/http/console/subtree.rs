@@ -1,99 +1,155 @@
-//! Counts and deletes a znode with everything below it, as a client.
+//! Counts and deletes a znode with everything below it. The znodes are found in the tree, a few at a time, and deleted as a client.
 
-use hyper::StatusCode;
+use std::time::{Duration, Instant};
+
 use serde::Deserialize;
 use serde_json::json;
-use zkd_client::{Client, Watch};
-use zkd_core::database::tree::{TtlEncoding, ZnodeOwner};
+use tokio::task::yield_now;
+use zkd_client::{Client, ClientError};
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::tree::{ZnodeOwner, ZnodeRef};
+use zkd_core::wire::path::{RESERVED, ancestors, covers};
 use zkd_core::wire::proto::ErrorCode;
 
-use super::data::child_path;
-use super::{ApiError, ApiResult, HttpCall, HttpResult, body, log_change, path_parameter, respond};
+use super::super::super::path_reader::PathReader;
+use super::super::super::view::ServerView;
+use super::seen::SeenZnode;
+use super::{ApiError, ApiResult, HttpCall, HttpResult, ZNODES_AT_ONCE, body, log_change, path_parameter, respond};
 
-/// Larger subtrees take longer than a browser waits.
-const ZNODES_MAX: usize = 100_000;
+/// After this time a deletion responds with its progress, and the page asks for the rest.
+const STEP_TIME: Duration = Duration::from_secs(2);
 /// Requests in flight. Few enough to leave room for other clients.
 const BATCH: usize = 200;
+/// A batch ends early if its paths are longer than this together.
+const BATCH_BYTES: usize = 256 << 10;
 
 /// A subtree that the user has agreed to delete.
 #[derive(Deserialize)]
-pub(super) struct SubtreeDeletion {
-    pub(super) path: String,
-    /// The number of znodes that the user has seen, with the one at `path`.
-    znodes: usize,
+struct SubtreeDeletion {
+    #[serde(flatten)]
+    top: SeenZnode,
+    /// As [`count`] has returned it. A znode with a later czxid was not counted.
+    newest: String,
+    /// Whether an earlier request has begun this deletion.
+    #[serde(default)]
+    is_begun: bool,
 }
 
-struct ListedSubtree {
-    /// Parents before their children.
-    paths: Vec<String>,
+#[derive(Default)]
+struct SubtreeSize {
+    znodes: usize,
     ephemerals: usize,
+    /// The greatest czxid.
+    newest: i64,
 }
 
 /// What a deletion would remove.
 pub(in super::super) async fn count(HttpCall { admin, visitor, request, .. }: HttpCall<'_>) -> HttpResult {
     let (view, path) = (&admin.view, path_parameter(&request));
-    let encoding = view.database.read().tree().options().ttl_encoding;
-    let subtree = visitor.with_client(view, move |client| list(client, path, encoding)).await?;
-    respond(json!({ "znodes": subtree.paths.len(), "ephemerals": subtree.ephemerals }))
+    // As for any read, the server must serve clients, and accept this one.
+    let asked = path.clone();
+    visitor.with_client(view, move |client| Ok(client.get_acl(&asked).wait()?)).await?;
+    let SubtreeSize { znodes, ephemerals, newest } = measure(view, &visitor.client_reader(), &path).await?;
+    // JavaScript would round a zxid.
+    respond(json!({ "znodes": znodes, "ephemerals": ephemerals, "newest": newest.to_string() }))
 }
 
-/// Deletes children before their parents, and stops after the first batch with a failure. This is not atomic.
+/// Deletes children before their parents, for a moment or until a request fails. This is not atomic.
+///
+/// Returns how many znodes were `deleted`, whether it `is_done`, and any `failure` after the first checks.
 pub(in super::super) async fn delete(HttpCall { admin, route, visitor, request }: HttpCall<'_>) -> HttpResult {
-    let (view, deletion) = (&admin.view, body::<SubtreeDeletion>(request).await?);
-    log_change(route, visitor, &deletion.path);
-    let encoding = view.database.read().tree().options().ttl_encoding;
-    visitor
-        .with_client(view, move |client| {
-            let paths = list(client, deletion.path, encoding)?.paths;
-            if paths.len() > deletion.znodes {
-                let text = format!(
-                    "Nothing was deleted: the subtree has grown from {} to {} znodes.",
-                    deletion.znodes,
-                    paths.len()
-                );
-                return Err(ApiError::new(StatusCode::CONFLICT, text));
+    let SubtreeDeletion { top, newest, is_begun } = body(request).await?;
+    let newest: i64 = newest.parse().map_err(|_| ApiError::invalid("`newest` is not a number."))?;
+    let (view, reader) = (&admin.view, visitor.client_reader());
+    log_change(route, visitor, &top.path);
+    let seen = top.clone();
+    visitor.with_client(view, move |client| seen.check_data(client)).await?;
+    if !is_begun && measure(view, &reader, &top.path).await?.newest > newest {
+        return Err(ApiError::outdated());
+    }
+
+    let (began, mut deleted) = (Instant::now(), 0);
+    let outcome: ApiResult<bool> = async {
+        while began.elapsed() < STEP_TIME {
+            let paths = next_batch(&view.database.read(), &reader, &top.path, newest)?;
+            let is_last = paths.last().is_none_or(|last| *last == top.path);
+            let (count, failure) = visitor.with_client(view, move |client| Ok(delete_all(client, &paths))).await?;
+            deleted += count;
+            if let Some(failure) = failure {
+                return Err(failure.into());
             }
-            let mut deleted = 0;
-            for batch in paths.rchunks(BATCH) {
-                let sent: Vec<_> = batch.iter().rev().map(|path| client.delete(path, -1)).collect();
-                let results = sent.into_iter().map(|response| response.wait().err());
-                let failures: Vec<_> = results.flatten().filter(|error| !error.is(ErrorCode::NO_NODE)).collect();
-                deleted += batch.len() - failures.len();
-                if let Some(failure) = failures.into_iter().next().map(ApiError::from) {
-                    let text = format!("Stopped after deleting {deleted} of {} znodes. {}", paths.len(), failure.text);
-                    return Err(ApiError::new(failure.status, text));
-                }
+            if is_last {
+                return Ok(true);
             }
-            respond(json!({ "deleted": deleted }))
-        })
-        .await
+        }
+        Ok(false)
+    }
+    .await;
+    let is_done = matches!(outcome, Ok(true));
+    respond(json!({ "deleted": deleted, "is_done": is_done, "failure": outcome.err().map(|error| error.text) }))
 }
 
-fn list(client: &Client, root: String, encoding: TtlEncoding) -> ApiResult<ListedSubtree> {
-    if root == "/" || root == "/zookeeper" {
-        return Err(ApiError::invalid(format!("{root} belongs to the server and cannot be deleted.")));
+async fn measure(view: &ServerView, reader: &PathReader, path: &str) -> ApiResult<SubtreeSize> {
+    let mut size = SubtreeSize::default();
+    let mut next = Some(0);
+    while let Some(from) = next {
+        let mut refusal = None;
+        next = {
+            let database = view.database.read();
+            let top = find_top(&database, path)?.ok_or_else(|| ApiError::no_znode(path))?;
+            top.scan_subtree(from, ZNODES_AT_ONCE, |znode| {
+                size.znodes += 1;
+                size.ephemerals += usize::from(matches!(znode.owner(), ZnodeOwner::Session(_)));
+                size.newest = size.newest.max(znode.stored_stat().czxid);
+                if refusal.is_none() && znode.num_children() > 0 {
+                    refusal = check_listable(&database, reader, &znode.path()).err();
+                }
+            })
+        };
+        refusal.map_or(Ok(()), Err)?;
+        yield_now().await;
     }
-    let mut subtree = ListedSubtree { paths: Vec::new(), ephemerals: 0 };
-    let mut waiting = vec![root];
-    while !waiting.is_empty() {
-        let batch = waiting.split_off(waiting.len().saturating_sub(BATCH));
-        let asked: Vec<_> = batch.iter().map(|path| client.get_children(path, Watch::No)).collect();
-        for (path, response) in batch.into_iter().zip(asked) {
-            let (names, stat) = match response.wait() {
-                // Another client has deleted it in the meantime.
-                Err(error) if error.is(ErrorCode::NO_NODE) && !subtree.paths.is_empty() => continue,
-                response => response?,
-            };
-            if subtree.paths.len() + waiting.len() + names.len() >= ZNODES_MAX {
-                let text =
-                    format!("The console deletes at most {ZNODES_MAX} znodes at once. Use deleteall in zkd cli.");
-                return Err(ApiError::invalid(text));
-            }
-            let owner = ZnodeOwner::from_stored(stat.ephemeral_owner, encoding);
-            subtree.ephemerals += usize::from(matches!(owner, ZnodeOwner::Session(_)));
-            waiting.extend(names.iter().map(|name| child_path(&path, name)));
-            subtree.paths.push(path);
+    Ok(size)
+}
+
+fn find_top<'d>(database: &'d Database, path: &str) -> ApiResult<Option<ZnodeRef<'d>>> {
+    if RESERVED.contains(&path) {
+        return Err(ApiError::invalid(format!("{path} belongs to the server and cannot be deleted.")));
+    }
+    Ok(database.tree().find(path))
+}
+
+/// A client could not delete children that it cannot list.
+fn check_listable(database: &Database, reader: &PathReader, path: &str) -> ApiResult<()> {
+    if reader.may_list(database, path) { Ok(()) } else { Err(ApiError::not_permitted(&reader.shorten(database, path))) }
+}
+
+/// The paths to delete next, in that order. There are none if the subtree is gone.
+fn next_batch(database: &Database, reader: &PathReader, top: &str, newest: i64) -> ApiResult<Vec<String>> {
+    let (mut paths, mut bytes) = (Vec::<String>::new(), 0);
+    for znode in find_top(database, top)?.into_iter().flat_map(ZnodeRef::bottom_up).take(BATCH) {
+        let path = znode.path();
+        let checked = paths.last().map_or("", String::as_str);
+        // The first step has checked that too, but only the page says which step is the first.
+        for parent in ancestors(&path).take_while(|parent| parent.len() >= top.len() && !covers(parent, checked)) {
+            check_listable(database, reader, parent)?;
+        }
+        if znode.stored_stat().czxid > newest {
+            return Err(ApiError::refused(format!("{path} was created after the znodes were counted.")));
+        }
+        bytes += path.len();
+        paths.push(path);
+        if bytes > BATCH_BYTES {
+            break;
         }
     }
-    Ok(subtree)
+    Ok(paths)
+}
+
+/// Returns how many znodes it has deleted, and the first failure.
+fn delete_all(client: &Client, paths: &[String]) -> (usize, Option<ClientError>) {
+    let sent: Vec<_> = paths.iter().map(|path| client.delete(path, -1)).collect();
+    let errors: Vec<_> = sent.into_iter().filter_map(|response| response.wait().err()).collect();
+    // Another client may delete some in the meantime.
+    (paths.len() - errors.len(), errors.into_iter().find(|error| !error.is(ErrorCode::NO_NODE)))
 }

@@ -219,9 +219,14 @@ impl Visitor {
     pub(super) fn path_reader(&self) -> PathReader {
         match (&self.not_operator, self.not_client) {
             (None, _) => PathReader::Operator,
-            (_, None) => PathReader::Client(self.identities.as_slice().into()),
+            (_, None) => self.client_reader(),
             _ => PathReader::Outsider,
         }
+    }
+
+    /// What it could list at the client port, where ACLs apply to operators too.
+    pub(super) fn client_reader(&self) -> PathReader {
+        PathReader::Client(self.identities.as_slice().into())
     }
 }
 
