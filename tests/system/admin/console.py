@@ -13,7 +13,7 @@ import time
 
 from playwright.sync_api import Error, expect, sync_playwright
 
-from admin.console_tests import actions, appearance, data, pages, rights
+from admin.console_tests import actions, appearance, changes, data, pages, rights, surroundings, verdicts
 from admin.console_tests.browser import SIZE, Consoles, make_ensemble
 from admin.console_tests.pictures import take_pictures
 from support.named_hosts import enter_network
@@ -35,11 +35,29 @@ TESTS = (
     data.a_search_finds_only_what_the_user_may_list,
     data.acls_are_edited_without_losing_hashes,
     data.a_subtree_is_deleted_as_confirmed,
+    changes.a_znode_that_was_created_again_is_a_conflict,
+    changes.a_conflict_shows_both_sides_and_keeps_the_input,
+    changes.json_is_only_indented,
+    changes.saving_changes_only_what_was_edited,
+    changes.any_data_are_downloaded_and_uploaded,
+    changes.a_child_is_offered_its_parents_acl,
+    changes.the_tree_shows_what_a_partial_deletion_has_left,
     actions.the_holder_of_a_lock_is_found_and_closed,
     actions.a_trace_shows_the_requests_to_all_members,
     actions.members_are_drained_reloaded_and_made_leader,
     actions.an_application_is_shown_against_its_limits,
     actions.everything_works_with_tls_only,
+    verdicts.a_rebalance_that_achieves_nothing_says_why,
+    verdicts.a_crash_is_a_recent_event_and_ends_a_members_trace,
+    verdicts.the_leader_moves_to_the_member_of_the_dry_run,
+    verdicts.a_reload_applies_only_the_changes_that_were_shown,
+    verdicts.members_change_as_planned_and_shown,
+    surroundings.logins_at_two_members_of_one_host_both_hold,
+    surroundings.an_application_browses_its_subtrees_without_violations,
+    surroundings.a_replaced_password_keeps_the_users_text,
+    surroundings.sasl_is_required,
+    surroundings.client_certificates_are_required_of_a_browser_on_another_host,
+    surroundings.an_apache_server_leads,
     rights.others_change_nothing,
     rights.an_invented_login_from_elsewhere_is_refused,
     rights.a_link_logs_in_once,

@@ -30,15 +30,16 @@ def digest_id(name: str, password: str) -> str:
     return "%s:%s" % (name, base64.b64encode(hashlib.sha1(("%s:%s" % (name, password)).encode()).digest()).decode())
 
 
-def make_ensemble(binary: str, extra: dict[str, str] | None = None, certificates: MemberCertificates | None = None) -> Ensemble:
-    """With `certificates`, the members use TLS between each other."""
+def make_ensemble(binary: str, extra: dict[str, str] | None = None, certificates: MemberCertificates | None = None,
+                  kinds: list[Any] | None = None) -> Ensemble:
+    """With `certificates`, the members use TLS between each other. Without `kinds`, all run zkd."""
     settings = {"admin.enableServer": "true", "admin.console": "write", "admin.operators": "ip:127.0.0.1",
                 "DigestAuthenticationProvider.superDigest": digest_id(*SUPER), "IPAuthenticationProvider.usexforwardedfor": "true"}
     settings |= extra or {}
     if certificates:
         ensemble = TlsEnsemble(zkd(binary), certificates.settings, SIZE, settings)
     else:
-        ensemble = Ensemble(zkd(binary), SIZE, settings)
+        ensemble = Ensemble(kinds or zkd(binary), SIZE, settings)
     for member in ensemble:
         member.server.extra["admin.serverAddress"] = member.host
         member.server.extra["admin.serverPort"] = str(reserve_port())

@@ -60,7 +60,7 @@ def data_are_changed(consoles: Consoles, ensemble: Ensemble) -> None:
     expect(console.page.locator("h2.path")).to_have_text("/config")
     expect(console.page.locator("#tree")).not_to_contain_text("child")
     for length in 1_200_000, 3_000_000:
-        change = {"path": "/config", "data": base64.b64encode(b"x" * length).decode()}
+        change = {"path": "/config", "czxid": "0x1", "version": 0, "data": base64.b64encode(b"x" * length).decode()}
         response, text = request(ensemble[1], "/console/set", change, console.headers())
         assert response.status == 413 and "jute.maxbuffer" in text, (response.status, text)
 
@@ -110,11 +110,13 @@ def a_subtree_is_deleted_as_confirmed(consoles: Consoles, ensemble: Ensemble) ->
         console.dialog.get_by_role("textbox").fill("other")
         console.submit("Delete 453 znodes")
         expect(console.dialog).to_contain_text("not the name")
+        # As many znodes as before, but not the same.
+        client.delete("/old/a/0")
         client.create("/old/late")
         console.dialog.get_by_role("textbox").fill("old")
         console.submit("Delete 453 znodes")
-        expect(console.dialog).to_contain_text("Nothing was deleted")
-        client.delete("/old/late")
+        expect(console.dialog).to_contain_text("Nothing was deleted, because znodes were created below /old")
+        assert client.exists("/old/a/1") and client.exists("/old/late")
         console.submit("Delete 453 znodes")
         expect(console.page.locator("h2.path")).to_have_text("/")
         assert not client.exists("/old")
@@ -142,3 +144,9 @@ def children_are_usable(consoles: Consoles, ensemble: Ensemble, parents: list[st
     expect(console.page.locator("h2.path")).to_contain_text("000000")
     console.page.get_by_label("Filter the children of " + parents[0]).fill("98765")
     expect(console.page.locator("[data-path^='%s/']" % parents[0])).to_have_text(["098765"])
+    console.go("/data" + parents[0])
+    expect(console.page.locator("h2.path")).to_have_text(parents[0])
+    console.button("Delete").click()
+    console.dialog.get_by_role("textbox").fill(parents[0][1:])
+    console.submit("Delete 100,001 znodes")
+    expect(console.page.locator("h2.path")).to_have_text("/", timeout=300_000)
