@@ -58,6 +58,18 @@ fn a_tree_above_half_of_the_memory_stays_writable_after_an_upgrade_but_not_after
 }
 
 #[test]
+fn the_children_of_a_leak_are_listed_at_the_data_limit() {
+    let server = Server::standalone("memoryMaxBytes=32M\nforceSync=no\n");
+    let (mut client, name) = (server.connect(), "n".repeat(4000));
+    client.create("/leak", "").expect("created");
+    let leaked = (0..10_000).take_while(|number| client.create(&format!("/leak/{name}{number}"), "").is_ok()).count();
+    assert!((3000..10_000).contains(&leaked), "{leaked}");
+    for _ in 0..2 {
+        assert_eq!(client.children("/leak").expect("the list is far above unreadAnswersMaxBytes").len(), leaked);
+    }
+}
+
+#[test]
 fn migrate_check_compares_the_data_with_the_limit() {
     let mut server = Server::standalone("");
     server.connect().create("/data", &"x".repeat(900_000)).expect("created");

@@ -3,6 +3,9 @@
 //!
 //! While memory is short, equal responses and events are stored once, other large reads wait, and the clients that read nothing
 //! make room. Events cannot wait: if they still exceed the limit, the largest backlogs go.
+//!
+//! One response at a time may be longer than the limit. Otherwise the children of a leak could not be listed and deleted, because
+//! the limit is lowest when the tree is full.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -44,6 +47,8 @@ struct Holder {
     memory: UnsentMemory,
     /// The number of checks since the client has last read anything.
     idle_checks: u32,
+    /// The size of its response that is longer than the limit allows, or 0. At most one holder has such a response.
+    oversized: usize,
 }
 
 /// The order in which connections are closed: the greatest goes first.
@@ -55,12 +60,25 @@ struct ClosingRank {
 }
 
 impl Holder {
+    fn new(connection: &Arc<ClientConnection>) -> Self {
+        Self { connection: Arc::clone(connection), memory: UnsentMemory::default(), idle_checks: 0, oversized: 0 }
+    }
+
+    /// Its bytes that do not count against the limit.
+    fn exempt_bytes(&self) -> usize {
+        if self.is_stalled() { 0 } else { self.oversized.min(self.memory.bytes()) }
+    }
+
     const fn is_stalled(&self) -> bool {
         self.idle_checks > STALLED_CHECKS
     }
 
     fn rank(&self) -> ClosingRank {
-        ClosingRank { is_stalled: self.is_stalled(), bytes: self.memory.bytes(), id: self.connection.id }
+        ClosingRank {
+            is_stalled: self.is_stalled(),
+            bytes: self.memory.bytes() - self.exempt_bytes(),
+            id: self.connection.id,
+        }
     }
 }
 
@@ -121,7 +139,9 @@ impl UnreadResponses {
         let total = self.total();
         let overdraft = if is_overdue { self.max.load(Relaxed) / 8 } else { 0 };
         let max = self.response_bytes_max() + overdraft;
-        total == 0 || bytes < UNREAD_COUNTED_BYTES_MIN || total.saturating_add(bytes) <= max
+        // An oversized response never fits, and a busy server is seldom without any unread one.
+        let is_alone = total == 0 || is_overdue && !self.is_tight();
+        is_alone || bytes < UNREAD_COUNTED_BYTES_MIN || total.saturating_add(bytes) <= max
     }
 
     /// Whether there is room for a response of this size. If not, stalled clients are to make room, and the caller asks again later.
@@ -177,6 +197,17 @@ impl UnreadResponses {
         }
     }
 
+    /// Notes a response of this size in a connection's output, before it is counted.
+    pub(super) fn note_response(&self, connection: &Arc<ClientConnection>, bytes: usize) {
+        if bytes <= self.response_bytes_max() {
+            return;
+        }
+        let mut holders = self.holders.lock();
+        if holders.iter().all(|(id, holder)| holder.oversized == 0 || *id == connection.id) {
+            holders.entry(connection.id).or_insert_with(|| Holder::new(connection)).oversized = bytes;
+        }
+    }
+
     /// Removes a connection from the count.
     pub fn forget(&self, connection: ConnectionId) {
         if let Some(holder) = self.holders.lock().remove(&connection) {
@@ -193,15 +224,14 @@ impl UnreadResponses {
         memory: impl FnOnce(UnsentMemory) -> UnsentMemory,
     ) {
         let mut holders = self.holders.lock();
-        let holder = holders.entry(connection.id).or_insert_with(|| Holder {
-            connection: Arc::clone(connection),
-            memory: UnsentMemory::default(),
-            idle_checks: 0,
-        });
+        let holder = holders.entry(connection.id).or_insert_with(|| Holder::new(connection));
         let before = holder.memory;
         holder.memory = memory(before);
         if holder.memory.own < UNREAD_COUNTED_BYTES_MIN {
             holder.memory.own = 0;
+        }
+        if holder.memory.bytes() < before.bytes() {
+            holder.oversized = holder.oversized.min(holder.memory.bytes());
         }
         if has_read {
             holder.idle_checks = 0;
@@ -218,11 +248,17 @@ impl UnreadResponses {
         if total <= max {
             return;
         }
+        let holders = self.holders.lock();
+        let exempt: usize = holders.values().map(Holder::exempt_bytes).sum();
+        if total <= max.saturating_add(exempt) {
+            return;
+        }
         let mut ranked: Vec<_> =
-            self.holders.lock().values().map(|holder| (holder.rank(), Arc::clone(&holder.connection))).collect();
+            holders.values().map(|holder| (holder.rank(), Arc::clone(&holder.connection))).collect();
+        drop(holders);
         ranked.sort_unstable_by_key(|(rank, _)| Reverse(*rank));
         let mut connections = 0;
-        let target = max - max / 8;
+        let target = (max - max / 8).saturating_add(exempt);
         for (ClosingRank { bytes, id, .. }, connection) in &ranked {
             if self.total() <= target {
                 break;
@@ -280,6 +316,26 @@ mod tests {
         assert!(!unread.find_room(50_000, false));
         assert_eq!(second(190_000), [false, true]);
         assert!(unread.find_room(50_000, false));
+    }
+
+    #[test]
+    fn one_response_may_exceed_the_limit_while_its_client_reads() {
+        let unread = UnreadResponses::default();
+        let [first, second, small] = [1, 2, 3].map(connection);
+        let closed = || [&first, &second, &small].map(|connection| connection.lock().is_aborted());
+        let mut wake = Vec::new();
+        unread.limit(400_000);
+        unread.set(&small, own(50_000), true, &mut wake);
+        assert!(!unread.has_room(2_000_000, false) && unread.has_room(2_000_000, true));
+        for connection in [&first, &second] {
+            unread.note_response(connection, 2_000_000);
+            unread.set(connection, own(2_000_000), true, &mut wake);
+        }
+        assert_eq!(closed(), [false, true, false]);
+        assert!(!unread.has_room(2_000_000, true));
+        (0..=STALLED_CHECKS).for_each(|_| unread.close_stalled(&mut wake));
+        unread.set(&small, own(40_000), true, &mut wake);
+        assert_eq!(closed(), [true, true, false]);
     }
 
     #[test]

@@ -174,6 +174,10 @@ impl Tree {
             list.encode(out);
         });
         if copied.is_none() {
+            // A buffer that grew with so many names could take twice their memory.
+            if count > SORTED_AT_ONCE_MAX as usize {
+                out.reserve(self.child_name_bytes(id) + 4 * count + Stat::ENCODED_BYTES);
+            }
             each_child(&self.nodes, id, |name| out.buffer(Some(name)));
         }
         out.len() - start - 4 * count

@@ -20,6 +20,7 @@ use super::database::Database;
 use super::early_refusal::RefusalReason;
 use super::read_tally::ReadTally;
 use super::trace::TracedRequest;
+use super::unread_answers::UNREAD_COUNTED_BYTES_MIN;
 use crate::database::auth::{AuthConfig, Identity, PathAccess, redact};
 use crate::database::tree::ZnodeRef;
 use crate::database::watch::{WantedWatch, WatchTable, WatcherId};
@@ -126,7 +127,7 @@ impl ReadContext<'_> {
             TracedRequest::of_read(database, self.connection, state.session(), request, now).read(read, result);
         }
         let counted_path = if answer.is_ok() { read.read_path() } else { None };
-        let content_bytes = match answer {
+        let ReplySize { reply_bytes, content_bytes } = match answer {
             Ok(response) if response.may_be_large() && self.shares_responses() => {
                 self.connection.statistics().count_operation(request.header.op);
                 self.reply_shared(state, request, read, now, response)
@@ -134,9 +135,12 @@ impl ReadContext<'_> {
             answer => {
                 let size = uncounted_reply(database, state, request, now, answer);
                 tally.add(request.header.op, request.times(now).latency(), size.reply_bytes);
-                size.content_bytes
+                size
             }
         };
+        if reply_bytes >= UNREAD_COUNTED_BYTES_MIN {
+            self.connection.statistics().unread.note_response(self.connection, reply_bytes);
+        }
         if let Some(path) = counted_path {
             database.namespaces().count_read(path, content_bytes, &mut state.read);
         }

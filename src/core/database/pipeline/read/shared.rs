@@ -2,7 +2,7 @@
 
 use super::clickhouse::is_plain;
 use super::multi::{RESULT_BYTES, result_op};
-use super::{ReadContext, ReadResponse};
+use super::{ReadContext, ReadResponse, ReplySize};
 use crate::database::pipeline::client_connection::{ConnectionState, OutputChunk, ReadRequest};
 use crate::database::pipeline::shared_output::RecordKey;
 use crate::database::pipeline::{Database, UnreadResponses};
@@ -116,7 +116,7 @@ impl ReadContext<'_> {
         EncodedResult { record, content_bytes: size.bytes }
     }
 
-    /// Appends a reply whose record other clients may share. Returns how many bytes of data or of children's names it contains.
+    /// Appends a reply whose record other clients may share.
     #[cold]
     pub(super) fn reply_shared(
         &self,
@@ -125,11 +125,12 @@ impl ReadContext<'_> {
         read: &Request<'_>,
         now: Instant,
         response: ReadResponse<'_>,
-    ) -> usize {
+    ) -> ReplySize {
         let key = record_key(self.database, read);
         let EncodedResult { record, content_bytes } = self.encode_once(key.as_ref(), response);
         let header = ReplyHeader { xid: request.header.xid, zxid: self.database.last_zxid(), error: ErrorCode::OK };
+        let unsent_before = state.unsent();
         state.push_reply_in_chunks(self.connection.statistics(), request.times(now), header, vec![record]);
-        content_bytes
+        ReplySize { reply_bytes: state.unsent().saturating_sub(unsent_before), content_bytes }
     }
 }
