@@ -149,6 +149,8 @@ pub struct MemoryBudget {
     pub requests: usize,
     /// The writes in flight of this server's clients. Each exists several times: as request, as txn and in packets.
     pub writes: usize,
+    /// The client connections, unless `maxCnxns` is set. This is no part of the shares, which seldom peak together.
+    pub connections: u64,
 }
 
 impl MemoryBudget {
@@ -187,6 +189,7 @@ impl MemoryBudget {
             history: share(5, 64 * MIB),
             requests: share(4, 1024 * MIB),
             writes: share(2, 64 * MIB),
+            connections: total / 4,
         }
     }
 }

@@ -36,10 +36,14 @@ pub enum ClientLimit {
     Boundary,
     /// The same in reporting mode. The request succeeds.
     ReportedBoundary,
+    /// The memory for connections. The new one is closed.
+    Connections,
+    /// The memory for the requests of all connections. Most of them wait.
+    Requests,
 }
 
 /// The names of the counts, in the order of [`ClientLimit`].
-const NAMES: [&str; 11] = [
+const NAMES: [&str; 13] = [
     "refused_for_memory",
     "refused_watches",
     "refused_ephemerals",
@@ -51,6 +55,8 @@ const NAMES: [&str; 11] = [
     "incomplete_watch_replays",
     "refused_by_app_rules",
     "reported_by_app_rules",
+    "refused_connections_for_memory",
+    "request_memory_shortages",
 ];
 
 /// How much of its memory a server uses, bytes. A limit of `u64::MAX` is off.

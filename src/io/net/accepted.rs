@@ -18,6 +18,7 @@ use zkd_core::metrics::Counter;
 use super::ClientContext;
 use super::connection::ConnectionIo;
 use super::connection_group::ConnectionGroup;
+use super::connection_memory::ConnectionUse;
 use super::connections::CertificateValidity;
 use super::own_connections::OwnRights;
 use super::word_thread::WordThread;
@@ -65,6 +66,10 @@ fn begin(context: &Arc<ClientContext>, group: &Arc<ConnectionGroup>, accepted: I
     };
     let client = SocketAddr::new(client.ip().to_canonical(), client.port());
     let port = if matches!(tls_mode, TlsMode::Secure(_)) { ClientPortKind::Secure } else { ClientPortKind::Plain };
+    if !context.has_memory_for(ConnectionUse::Unknown) {
+        context.report_refusal(&context.database.read(), client);
+        return None;
+    }
     let limits = context.limits.get();
     let connection =
         context.connections.admit(Some(&limits.settings), (port, client), context.clock.now(), &context.statistics)?;
@@ -114,7 +119,8 @@ async fn serve_with_tls(
     let in_progress = context.connections.handshakes.fetch_add(1, Relaxed);
     let handshakes_max = context.limits.get().settings.handshakes_max.unwrap_or(u64::MAX);
     let opened = if in_progress < handshakes_max {
-        group.run_handshake(tls_mode.open_for_client(socket)).await
+        // Boxed, because this future lives as long as the connection, and the handshake is most of its size.
+        group.run_handshake(Box::pin(tls_mode.open_for_client(socket))).await
     } else {
         context.throttles.metrics.count(Counter::tls_handshake_exceeded, 1);
         Err(io::Error::other(format!(

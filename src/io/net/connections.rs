@@ -39,6 +39,8 @@ pub struct Connections {
     next_id: AtomicU64,
     /// See [`Connections::num_clients`].
     pub(super) clients: AtomicU64,
+    /// Connections that have completed a TLS handshake.
+    pub(super) with_tls: AtomicU64,
     /// Opens connections of the server to itself.
     pub own: super::OwnConnections,
     /// For the client port and the secure port: the address from a reconfiguration, if it cannot be opened there.

@@ -9,6 +9,7 @@ mod accepted;
 mod client_port;
 mod connection;
 mod connection_group;
+mod connection_memory;
 mod connections;
 mod descriptors;
 mod drain;
@@ -126,6 +127,8 @@ pub struct ClientContext {
     pub throttles: Arc<Throttles>,
     /// What requests wait for.
     pub admission: AdmissionControl,
+    /// The share of the memory for client connections.
+    pub connection_bytes_max: u64,
     /// False while this server cannot serve sessions. Then a connection that asks for one is closed without a response.
     pub serving: AtomicBool,
 }

@@ -86,6 +86,7 @@ pub(super) fn client_context(
         limits: Reloadable::new(ClientLimits::new(&settings.config)),
         throttles: Arc::clone(&view.throttles),
         admission: AdmissionControl::new(&settings.budget, &settings.config),
+        connection_bytes_max: settings.budget.connections,
         serving: AtomicBool::new(view.role_status.read().serves),
     })
 }

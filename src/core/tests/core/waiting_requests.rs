@@ -18,6 +18,8 @@ const TIMEOUT_MS: u64 = 15_000;
 const STEP_MS: u64 = 10;
 const LIMITED: &str = "10.0.0.1";
 const LARGE: usize = 200_000;
+/// About what a server with 256 MiB has.
+const FOOTPRINTS_MAX: usize = 8 << 20;
 
 /// A server whose memory for requests holds two large writes.
 struct Site {
@@ -30,9 +32,13 @@ struct Site {
 
 impl Site {
     fn new(lines: &str) -> Self {
+        Self::with_footprints_up_to(usize::MAX, lines)
+    }
+
+    fn with_footprints_up_to(bytes: usize, lines: &str) -> Self {
         let (server, settings) =
             (Server::new(), Config::parse("zoo.cfg", &format!("dataDir=/d\n{lines}"), &[]).expect("valid"));
-        let admission = AdmissionControl::scaled(16 << 10, 3 * LARGE, 0, &settings);
+        let admission = AdmissionControl::scaled(16 << 10, 3 * LARGE, 0, &settings).with_footprints_up_to(bytes);
         let mut port = ClientPort::with_limits(Arc::clone(&server.database), admission, settings);
         port.serves = true;
         Self { server, port, is_disk_stalled: false, heard: BTreeMap::new() }
@@ -174,6 +180,56 @@ fn while_the_disk_stalls_only_the_window_is_in_flight_and_no_write_fails() {
     site.is_disk_stalled = false;
     site.run(2000);
     assert!((1..=80).all(|id| site.times(id, 1).len() == 1));
+}
+
+/// 1,000 clients, of which each sends one write of `bytes` to a server whose disk stalls.
+fn with_many_writers(bytes: usize) -> Site {
+    let mut site = Site::with_footprints_up_to(FOOTPRINTS_MAX, "");
+    (0..=1000).for_each(|id| drop(site.connect(id)));
+    site.is_disk_stalled = true;
+    (1..=1000).for_each(|id| site.send(id, OpCode::SET_DATA, &set("/", &"x".repeat(bytes))));
+    site
+}
+
+#[test]
+fn the_writes_of_many_connections_stay_in_their_sockets_and_their_clients_are_not_dropped() {
+    for has_tls in [false, true] {
+        let mut site = with_many_writers(15_000);
+        site.port.decrypts_whole_records = has_tls;
+        // Beyond the deadline of every write.
+        for _ in 0..TIMEOUT_MS / 500 * 2 / 3 {
+            site.run(STEP_MS);
+            site.server.now.instant += Millis(500 - STEP_MS);
+        }
+        let unread: Vec<_> = (1..=1000).filter(|id| !site.port.has_read_all(ConnectionId(*id))).collect();
+        assert!(
+            site.server.records.len() < 250 && unread.len() > 650,
+            "{} {}",
+            site.server.records.len(),
+            unread.len()
+        );
+        assert!(
+            unread.iter().all(|id| !site.times(*id, ReplyHeader::PING_XID).is_empty()),
+            "a ping is answered unseen"
+        );
+
+        let in_flight = site.server.records.len();
+        site.send(0, OpCode::GET_DATA, &get("/", false));
+        site.send(0, OpCode::CREATE, &create("/lock", 1));
+        site.run(STEP_MS);
+        assert_eq!((site.times(0, 1).len(), site.server.records.len()), (1, in_flight + 1), "small requests go ahead");
+
+        site.is_disk_stalled = false;
+        site.run(2000);
+        assert!((1..=1000).all(|id| site.times(id, 1).len() == 1));
+    }
+}
+
+#[test]
+fn many_writes_that_fit_into_the_memory_do_not_wait() {
+    let mut site = with_many_writers(1024);
+    site.run(STEP_MS);
+    assert_eq!(site.server.records.len(), 1000);
 }
 
 #[test]

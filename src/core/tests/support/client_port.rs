@@ -30,6 +30,8 @@ struct Connection {
     /// When its next turn is due.
     due: Option<Instant>,
     is_idle: bool,
+    /// How many bytes at the start of `socket` TLS has decrypted.
+    decrypted: usize,
     record: WaitRecord,
 }
 
@@ -48,6 +50,8 @@ pub(crate) struct ClientPort {
     database: SharedDatabase,
     /// Whether clients may connect.
     pub(crate) serves: bool,
+    /// Whether the clients use TLS, with one record for all that they have sent.
+    pub(crate) decrypts_whole_records: bool,
     pub(crate) statistics: Arc<ServerStatistics>,
     admission: AdmissionControl,
     limits: ClientLimits,
@@ -66,7 +70,17 @@ impl ClientPort {
     pub(crate) fn with_limits(database: SharedDatabase, admission: AdmissionControl, settings: Config) -> Self {
         let (limits, woken) = (ClientLimits::new(&Arc::new(settings)), Arc::<Woken>::default());
         let (statistics, connections, waker) = (Arc::default(), BTreeMap::new(), Waker::from(Arc::clone(&woken)));
-        Self { database, serves: false, statistics, admission, limits, woken, waker, connections }
+        Self {
+            database,
+            serves: false,
+            decrypts_whole_records: false,
+            statistics,
+            admission,
+            limits,
+            woken,
+            waker,
+            connections,
+        }
     }
 
     pub(crate) fn open(&mut self, id: ConnectionId) -> Arc<ClientConnection> {
@@ -80,6 +94,7 @@ impl ClientPort {
             intake: Intake::default(),
             due: None,
             is_idle: true,
+            decrypted: 0,
             record: WaitRecord::default(),
         };
         self.connections.insert(id, connection);
@@ -125,18 +140,22 @@ impl ClientPort {
 
     /// Gives a connection one turn, and lets it read once. Returns whether it can go on at once.
     pub(crate) fn turn(&mut self, id: ConnectionId, now: Instant, inputs: &mut Vec<Input>) -> bool {
-        let Some(Connection { client, socket, unsent, has_taken_output, intake, due, is_idle, record }) =
+        let Some(Connection { client, socket, unsent, has_taken_output, intake, due, is_idle, decrypted, record }) =
             self.connections.get_mut(&id)
         else {
             return false;
         };
-        let context = IntakeContext {
+        let is_large_record =
+            self.decrypts_whole_records && *decrypted == 0 && socket.len() > self.admission.large_bytes();
+        let mut context = IntakeContext {
             connection: client,
             admission: &self.admission,
             limits: &self.limits,
             waker: &self.waker,
             unsent: unsent.len(),
             has_taken_output: std::mem::take(has_taken_output),
+            decrypted_bytes: *decrypted,
+            lacks_memory_for_record: is_large_record && !self.admission.has_memory_for_records(),
             spare_output: Vec::new,
         };
         *is_idle = intake.is_idle(&context);
@@ -145,7 +164,7 @@ impl ClientPort {
             return false;
         }
         let database = self.database.read();
-        let mut give = |intake: &mut Intake, input| {
+        let mut give = |intake: &mut Intake, context, input| {
             let mut pass = intake.begin_pass(context, &database, input);
             let wall = WallTime::from_unix_millis(now.as_millis().cast_signed());
             while pass.advance(Now { instant: now, wall }) {}
@@ -164,7 +183,8 @@ impl ClientPort {
             *due = outcome.due;
             (outcome.readable, outcome.has_progressed || outcome.due == Some(now))
         };
-        let (readable, goes_on) = if *is_idle { (self.admission.large_bytes(), false) } else { give(intake, None) };
+        let (readable, goes_on) =
+            if *is_idle { (self.admission.large_bytes(), false) } else { give(intake, context, None) };
         if goes_on || readable == 0 {
             *is_idle = false;
             return goes_on;
@@ -173,8 +193,13 @@ impl ClientPort {
             intake.socket_is_empty();
             return false;
         }
+        if is_large_record {
+            *decrypted = socket.len();
+        }
         let bytes = socket.split_to(readable.min(socket.len()));
-        give(intake, Some(&bytes));
+        *decrypted = decrypted.saturating_sub(bytes.len());
+        context.decrypted_bytes = *decrypted;
+        give(intake, context, Some(&bytes));
         *is_idle = false;
         true
     }

@@ -106,6 +106,7 @@ impl ConnectionIo {
         connection: Arc<ClientConnection>,
         stream: Stream,
     ) -> Self {
+        context.connections.with_tls.fetch_add(stream.is_secure().into(), Relaxed);
         Self {
             limits: context.limits.get(),
             context,
@@ -145,9 +146,13 @@ impl ConnectionIo {
             return if is_over { Poll::Ready(Ok(StepResult::Closed)) } else { Poll::Pending };
         }
         let readable = if !self.is_protocol_client {
-            if self.connection.lock().phase() == ConnectionPhase::New { SHARED_BUFFER_BYTES } else { 0 }
+            if self.connection.lock().phase() == ConnectionPhase::New {
+                self.context.admission.large_bytes()
+            } else {
+                0
+            }
         } else if self.is_idle(cx) {
-            SHARED_BUFFER_BYTES
+            self.context.admission.large_bytes()
         } else {
             match self.process(None, cx) {
                 Some(readable) => readable,
@@ -349,6 +354,7 @@ impl Drop for ConnectionIo {
         disconnect(&self.context.database.read(), &self.connection);
         self.context.connections.remove(&self.connection);
         self.context.connections.clients.fetch_sub(self.is_counted.into(), Relaxed);
+        self.context.connections.with_tls.fetch_sub(self.stream.is_secure().into(), Relaxed);
         self.group.flush_writes();
         self.context.event_loop.connection_closed(self.connection.id);
     }

@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use zkd_core::database::auth::is_operator_action;
-use zkd_core::database::pipeline::{Intake, IntakeContext, receive_connect_request};
+use zkd_core::database::pipeline::{Database, Intake, IntakeContext, receive_connect_request};
 use zkd_core::database::tree::SettingsZnode;
 use zkd_core::metrics::{AdvancedSummary, BasicSummary, Counter};
 use zkd_core::time::{self, Millis};
-use zkd_core::wire::proto::KeeperHandshake;
+use zkd_core::wire::ids::SessionId;
+use zkd_core::wire::proto::{ConnectRequest, KeeperHandshake};
 
 use super::{ConnectionIo, SPARE_OUTPUT};
+use crate::net::connection_memory::ConnectionUse;
 use crate::net::connections::is_own_connection;
 use crate::net::word_thread::send_and_close;
 use crate::net::{ClientContext, WordResponse};
@@ -25,13 +27,18 @@ const MEASURED_EVERY: u64 = 64;
 
 impl ConnectionIo {
     fn intake<'a>(&'a mut self, waker: &'a Waker) -> (&'a mut Intake, IntakeContext<'a>, &'a ClientContext) {
+        let admission = &self.context.admission;
+        let lacks_memory_for_record =
+            !admission.has_memory_for_records() && self.stream.would_decrypt_more_than(admission.large_bytes());
         let context = IntakeContext {
             connection: &self.connection,
-            admission: &self.context.admission,
+            admission,
             limits: &self.limits,
             waker,
             unsent: self.output.len() - self.sent,
             has_taken_output: self.has_taken_output,
+            decrypted_bytes: self.stream.decrypted_bytes(),
+            lacks_memory_for_record,
             spare_output: || SPARE_OUTPUT.take(),
         };
         (&mut self.intake, context, &self.context)
@@ -96,8 +103,9 @@ impl ConnectionIo {
             && self.context.settings_health.lock().admits(SettingsZnode::zxid_in(database.tree()), is_action);
         let has_room = !connections.is_surplus(self.connection.id)
             || is_serving && connections.admit_surplus(&self.connection, database, frame, now);
-        let state = &mut *self.connection.lock();
         let is_client = !is_own_connection(&self.connection);
+        let has_room = has_room && (!is_client || self.has_memory_for_session(database, frame));
+        let state = &mut *self.connection.lock();
         let admit = |session| {
             if is_client && !connections.drain.admits(session, now) {
                 return false;
@@ -122,6 +130,17 @@ impl ConnectionIo {
             return is_client;
         }
         false
+    }
+
+    fn has_memory_for_session(&self, database: &Database, frame: &[u8]) -> bool {
+        let resumes = ConnectRequest::decode(frame).is_ok_and(|(_, request)| request.session != SessionId::NONE);
+        let is_operator = database.auth().has_operator(self.connection.lock().identities());
+        let wanted = if resumes || is_operator { ConnectionUse::PreferredSession } else { ConnectionUse::NewSession };
+        let has_memory = self.context.has_memory_for(wanted);
+        if !has_memory {
+            self.context.report_refusal(database, self.connection.address());
+        }
+        has_memory
     }
 
     /// Handles the start of a connection, which may be a four-letter word or ClickHouse's own kind of connect request.

@@ -29,6 +29,8 @@ use super::verifier::CertificateVerifier;
 const CLOSE_MAX: Duration = Duration::from_secs(1);
 /// How much is encrypted for one system call, bytes. A connection keeps that much while its client does not read.
 const BATCH_BYTES: usize = 32 << 10;
+/// What rustls can hold while a record is partly read: that record, encrypted and decrypted.
+const PARTLY_READ_BYTES: usize = 36 << 10;
 
 /// A connection.
 #[derive(Debug)]
@@ -206,6 +208,22 @@ impl Stream {
             Self::Tls(stream) => stream.poll_write_frames(cx, bytes),
             Self::Plain(_) | Self::Local(_) => Pin::new(self).poll_write(cx, bytes),
         }
+    }
+
+    /// About how much memory TLS holds for input that has not been read yet.
+    #[inline]
+    pub(crate) fn decrypted_bytes(&self) -> usize {
+        match self {
+            Self::Tls(stream) if !stream.io.get_ref().1.wants_read() => PARTLY_READ_BYTES,
+            Self::Tls(_) | Self::Plain(_) | Self::Local(_) => 0,
+        }
+    }
+
+    /// Whether the next read may decrypt more than `bytes`, however few it returns.
+    pub(crate) fn would_decrypt_more_than(&self, bytes: usize) -> bool {
+        let Self::Tls(stream) = self else { return false };
+        let (socket, tls) = stream.io.get_ref();
+        tls.wants_read() && rustix::io::ioctl_fionread(socket).is_ok_and(|arrived| arrived > bytes as u64)
     }
 
     /// The TCP socket, if there is one.

@@ -1,11 +1,14 @@
 //! What the requests of all connections wait for, so that none takes the memory or the time of the others (docs/operator-guide/overload.md).
 
+mod footprint;
 mod pool;
 mod rate_limits;
 mod write_window;
 
 use std::sync::Arc;
 
+pub(super) use self::footprint::Footprint;
+use self::footprint::Footprints;
 pub(super) use self::pool::{Overdraft, Pool, PoolShare};
 pub(super) use self::rate_limits::RateExcess;
 use self::rate_limits::RateLimits;
@@ -13,9 +16,14 @@ use self::write_window::WriteWindow;
 use super::{ClientConnection, Intake};
 use crate::config::{Config, MemoryBudget, ServerRole};
 
-/// The smallest write window, in units of [`AdmissionControl::small_bytes`]. It has room for two writes of 512 KiB, so that one is
+/// The smallest write window, in units of [`AdmissionControl::usual_small_bytes`]. It has room for two writes of 512 KiB, so that one is
 /// received while the other is flushed.
 const WINDOW_MIN: usize = 80;
+/// A write in flight exists several times: as request, as txn and in packets.
+pub(super) const COPIES_IN_FLIGHT: usize = 4;
+/// While memory for requests is short, what a connection may hold without a pool is divided by this. That leaves room for pings
+/// and for the requests of a lock.
+const SHORTAGE_DIVISOR: usize = 64;
 
 /// The limits on connections and on their requests, which a reload replaces.
 #[derive(Debug)]
@@ -46,8 +54,10 @@ impl ClientLimits {
 /// The pools that all connections of a server share.
 #[derive(Debug)]
 pub struct AdmissionControl {
-    /// A connection may have this many bytes in flight without a turn, and as many in its backlog. Other sizes derive from it.
-    pub(super) small_bytes: usize,
+    /// [`AdmissionControl::small_bytes`] while memory is not short. Other sizes derive from it.
+    pub(super) usual_small_bytes: usize,
+    /// What all connections hold for their requests.
+    pub(super) footprints: Footprints,
     /// Bytes of the large writes that are being received, or wait for their turn.
     pub(super) write_memory: Pool,
     /// Bytes of the large requests that are being received and are not writes.
@@ -68,7 +78,16 @@ impl AdmissionControl {
     /// Nothing is in flight.
     #[must_use]
     pub fn new(budget: &MemoryBudget, settings: &Config) -> Self {
-        Self::scaled(16 << 10, budget.requests, budget.writes, settings)
+        let admission = Self::scaled(16 << 10, budget.requests, budget.writes, settings);
+        // A full write window alone is no shortage.
+        let window_max = budget.writes.max(admission.window_bytes_min());
+        admission.with_footprints_up_to(COPIES_IN_FLIGHT * window_max + budget.requests)
+    }
+
+    /// Memory for requests is short while the connections together hold more than `bytes` for them.
+    #[must_use]
+    pub fn with_footprints_up_to(self, bytes: usize) -> Self {
+        Self { footprints: Footprints::new(bytes), ..self }
     }
 
     /// Pools of any size, so that tests reach the limits with little data. `requests` is the memory for requests that are being
@@ -78,7 +97,8 @@ impl AdmissionControl {
         let window_min = WINDOW_MIN * small_bytes;
         let read_bytes = requests / 4;
         let admission = Self {
-            small_bytes,
+            usual_small_bytes: small_bytes,
+            footprints: Footprints::new(usize::MAX),
             write_memory: Pool::new(requests - read_bytes, None),
             read_memory: Pool::new(read_bytes, None),
             backlogs: Pool::new(requests, None),
@@ -102,12 +122,36 @@ impl AdmissionControl {
 
     /// The most bytes that are read at once. A longer frame needs memory from a pool.
     #[must_use]
-    pub const fn large_bytes(&self) -> usize {
-        4 * self.small_bytes
+    #[inline]
+    pub fn large_bytes(&self) -> usize {
+        4 * self.small_bytes()
+    }
+
+    pub(super) const fn usual_large_bytes(&self) -> usize {
+        4 * self.usual_small_bytes
+    }
+
+    /// A connection may have this many bytes in flight without a turn, and as many in its backlog.
+    #[inline]
+    pub(super) fn small_bytes(&self) -> usize {
+        if self.is_memory_short() { self.usual_small_bytes / SHORTAGE_DIVISOR } else { self.usual_small_bytes }
+    }
+
+    #[inline]
+    pub(super) fn is_memory_short(&self) -> bool {
+        self.footprints.total() > self.footprints.max()
+    }
+
+    /// Whether a connection may decrypt a record that is longer than it may read. This ends later than the usual allowance, so
+    /// that plaintext clients cannot keep those with TLS out.
+    #[must_use]
+    #[inline]
+    pub fn has_memory_for_records(&self) -> bool {
+        self.footprints.total() / 2 <= self.footprints.max()
     }
 
     pub(super) const fn window_bytes_min(&self) -> usize {
-        WINDOW_MIN * self.small_bytes
+        WINDOW_MIN * self.usual_small_bytes
     }
 
     /// Checks the invariants of the pools, given all connections of the server. Only tests call this.
@@ -129,13 +173,16 @@ impl AdmissionControl {
             let index = pools.iter().position(|pool| share.belongs_to(pool));
             sums[index.expect("a share of this server's pools")] += share.amount;
         };
+        let mut footprints = 0;
         for (connection, intake) in connections {
+            footprints += intake.footprint_bytes();
             connection.visit_shares(&mut add);
             intake.visit_shares(&mut add);
         }
         for (pool, sum) in pools.into_iter().zip(sums) {
             pool.check_invariants(sum);
         }
+        assert_eq!(self.footprints.total(), footprints, "[pool] the footprints of the connections do not add up");
     }
 
     /// Whether any connection holds something that others may have to wait for.

@@ -92,7 +92,7 @@ impl RequestBacklog {
     /// How many more bytes it can take now. It asks for more memory if it is full.
     fn make_room(&mut self, context: &IntakeContext<'_>) -> usize {
         let used = self.bytes.len() + self.head.len();
-        let without_pool = context.admission.small_bytes;
+        let without_pool = context.admission.small_bytes();
         let memory = self.memory.get_or_insert_with(|| context.admission.backlogs.ask(0, context.waker));
         let mut allowed = without_pool + memory.amount;
         if used >= allowed && used < BYTES_MAX {
@@ -103,6 +103,10 @@ impl RequestBacklog {
             }
         }
         allowed.saturating_sub(used)
+    }
+
+    pub(super) fn capacity(&self) -> usize {
+        self.bytes.capacity()
     }
 
     /// Whether the last byte that has arrived ends a frame.
@@ -174,7 +178,7 @@ impl IntakePass<'_> {
         if backlog.has_ended {
             return 0;
         }
-        let room = backlog.make_room(&self.context);
+        let room = if self.context.lacks_memory_for_record { 0 } else { backlog.make_room(&self.context) };
         if room > 0 {
             return room.min(self.context.admission.large_bytes());
         }

@@ -5,6 +5,7 @@
 
 mod ageing;
 mod backlog;
+mod memory;
 mod stages;
 mod waiting;
 
@@ -18,7 +19,7 @@ use tracing::debug;
 
 use self::waiting::{NextRequest, Waiting};
 pub use self::waiting::{Wait, WaitReason};
-use super::admission::PoolShare;
+use super::admission::{Footprint, PoolShare};
 use super::client_connection::{ReceiveBatch, WriteTurn, begin_too_long, keep_alive, receive_in, refuse_too_long};
 use super::{
     AdmissionControl, ClientConnection, ClientLimits, ConnectionPhase, ConnectionState, Database, FrameArrival,
@@ -53,7 +54,10 @@ const RESERVED_BYTES_MAX: usize = 64 << 10;
 pub struct Intake {
     /// The first part of an incomplete frame, or frames that have to wait.
     input: BytesMut,
+    /// The size of the buffer of `input`.
+    input_allocation: usize,
     waiting: Option<Box<Waiting>>,
+    footprint: Footprint,
 }
 
 /// What the I/O layer knows of a connection.
@@ -71,6 +75,10 @@ pub struct IntakeContext<'a> {
     pub unsent: usize,
     /// Whether the socket has taken output since the last pass.
     pub has_taken_output: bool,
+    /// The memory that TLS holds for input that has not been read yet, bytes.
+    pub decrypted_bytes: usize,
+    /// Whether the next read would decrypt much more than it returns, without [`AdmissionControl::has_memory_for_records`].
+    pub lacks_memory_for_record: bool,
     /// Gives an empty buffer for many responses.
     pub spare_output: fn() -> Vec<u8>,
 }
@@ -201,9 +209,13 @@ impl Intake {
     /// Whether the connection only waits for its client, so that the socket can be read without a pass.
     #[must_use]
     #[inline]
-    pub fn is_idle(&self, context: &IntakeContext<'_>) -> bool {
+    pub fn is_idle(&mut self, context: &IntakeContext<'_>) -> bool {
         let state = context.connection.lock();
-        let is_empty = self.input.is_empty() && self.waiting.is_none();
+        // Writes are answered without a pass.
+        if self.footprint.bytes() > 0 {
+            self.count_memory(context, &state);
+        }
+        let is_empty = self.input.is_empty() && self.waiting.is_none() && !context.lacks_memory_for_record;
         is_empty && takes_frames(&state) && context.pause_before_first(&state).is_none()
     }
 
@@ -225,6 +237,7 @@ impl Intake {
             backlog.add(std::mem::take(&mut arrived));
         } else if !self.input.is_empty() {
             self.input.extend_from_slice(std::mem::take(&mut arrived));
+            self.note_input_allocation();
         }
         let IntakeContext { connection, limits, .. } = context;
         let mut state = connection.lock();
@@ -281,6 +294,9 @@ impl IntakePass<'_> {
     pub fn end(mut self, now: Instant) -> IntakeOutcome {
         self.end_write_turn(now);
         self.intake.input.extend_from_slice(self.arrived);
+        if self.context.admission.is_memory_short() {
+            self.intake.shrink_input();
+        }
         // A request that is handled renews the session. The bytes of an incomplete or waiting one do so here.
         if self.has_heard && self.outcome.frames == 0 && self.state.is_open() {
             keep_alive(self.database, self.context.connection, &mut self.state, now);
@@ -297,6 +313,10 @@ impl IntakePass<'_> {
             self.excuse_silence(silent_since, now);
         }
         self.intake.waiting.take_if(|waiting| waiting.is_idle());
+        self.intake.note_input_allocation();
+        if self.intake.count_memory(&self.context, &self.state) {
+            self.report_shortage();
+        }
         if matches!(self.state.phase(), ConnectionPhase::Closing | ConnectionPhase::Held { closes: true }) {
             *self.intake = Intake::default();
         }
@@ -432,7 +452,7 @@ impl IntakePass<'_> {
     /// Whether a write of `length` bytes would have to ask for a turn.
     #[inline]
     fn needs_write_turn(&self, length: usize) -> bool {
-        let is_small = length + self.state.waiting_bytes() <= self.context.admission.small_bytes;
+        let is_small = length + self.state.waiting_bytes() <= self.context.admission.small_bytes();
         !is_small && self.write_turn.is_none()
     }
 

@@ -24,6 +24,9 @@ use crate::metrics::{ClientLimit, Counter};
 use crate::time::{Instant, Millis};
 use crate::wire::proto::{OpCode, OpKind, RequestHeader};
 
+/// How often a request that has no deadline, for lack of memory, looks whether it has one again.
+const SHORTAGE_CHECK_INTERVAL: Millis = Millis(1000);
+
 /// What a request waits for.
 #[derive(Debug)]
 pub(super) enum RequestStage {
@@ -180,6 +183,16 @@ impl IntakePass<'_> {
         Deadline { at: passed.queued_at + wait_max(&self.state), now: request.now }
     }
 
+    /// The deadline of a stage after which the request takes more memory. Behind a frozen leader, the requests of all connections
+    /// become overdue, so they cannot all go ahead.
+    fn deadline_for_memory(&self, request: &Candidate<'_>, passed: &PassedStages) -> Deadline {
+        let mut deadline = self.deadline(request, passed);
+        if self.context.admission.is_memory_short() {
+            deadline.at = deadline.at.max(request.now + SHORTAGE_CHECK_INTERVAL);
+        }
+        deadline
+    }
+
     /// Waits for the claim, and then charges the rate limits. This wait has no deadline: like a write, the claim is committed or the
     /// connection is closed.
     fn await_claim(&self, request: &Candidate<'_>) -> Step {
@@ -230,7 +243,7 @@ impl IntakePass<'_> {
             return end_receiving(request, passed, memory);
         }
         let now = request.now;
-        match self.deadline(request, passed).grants(&mut memory, WaitReason::Memory) {
+        match self.deadline_for_memory(request, passed).grants(&mut memory, WaitReason::Memory) {
             Ok(()) => Step::Read(RequestStage::Receiving { memory, began_at: now, heard_at: now }),
             Err(wait) => Step::Stay(RequestStage::AwaitingMemory { memory }, wait),
         }
@@ -288,7 +301,8 @@ impl IntakePass<'_> {
             return Step::Enter(RequestStage::Admitted);
         }
         let mut turn = turn.unwrap_or_else(|| self.ask_for_turn(request));
-        if let Err(wait) = self.deadline(request, passed).grants(&mut turn, WaitReason::Turn) {
+        let reason = if self.context.admission.is_memory_short() { WaitReason::Memory } else { WaitReason::Turn };
+        if let Err(wait) = self.deadline_for_memory(request, passed).grants(&mut turn, reason) {
             return Step::Stay(RequestStage::AwaitingTurn { turn: Some(turn) }, wait);
         }
         self.write_turn = Some(OpenTurn { share: turn, used: 0 });

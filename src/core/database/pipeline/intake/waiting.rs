@@ -1,6 +1,7 @@
 //! What a connection remembers while it waits (docs/operator-guide/overload.md). `stages` has the things that a request waits for, in their order.
 //!
-//! 1. Every wait for a limit has a deadline. Then the request goes ahead; memory is overdrawn only by a little.
+//! 1. Every wait for a limit has a deadline. Then the request goes ahead; memory is overdrawn only by a little. While the
+//!    memory for all requests is short (`memory`), it waits for as long as that lasts.
 //! 2. The client's pings are answered meanwhile (`backlog`).
 //! 3. A client that waits for its rate limit or for itself holds nothing. A write in a queue keeps the memory for its own bytes,
 //!    which only writes behind it wait for.
@@ -225,6 +226,10 @@ impl Intake {
         }
     }
 
+    pub(in crate::database::pipeline) const fn footprint_bytes(&self) -> usize {
+        self.footprint.bytes()
+    }
+
     /// Calls `visit` with each share of a pool that the intake holds or waits for.
     pub(in crate::database::pipeline) fn visit_shares(&self, visit: &mut impl FnMut(&PoolShare)) {
         let Some(waiting) = &self.waiting else { return };
@@ -355,6 +360,9 @@ impl IntakePass<'_> {
     /// Sets the time of the next pass. Returns how many bytes may be read until then.
     #[inline]
     pub(super) fn plan_next_pass(&mut self, now: Instant) -> usize {
+        if self.outcome.wait.is_none() && self.outcome.due.is_none() {
+            self.outcome.wait = self.wait_for_record(now);
+        }
         if let Some(waiting) = &mut self.intake.waiting {
             let reason = self.outcome.wait.map(|wait| wait.reason);
             if reason != Some(WaitReason::Throttle) {

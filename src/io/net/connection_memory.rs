@@ -1,0 +1,112 @@
+//! Limits the client connections by their memory, unless `maxCnxns` is set (docs/reference/limits.md).
+//!
+//! New sessions may fill the share for connections. Half as much again is kept for the clients of a member that fails, and for
+//! operators. A little more is for connections that have not asked for a session, such as probes.
+
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
+
+use zkd_core::database::pipeline::Database;
+use zkd_core::metrics::ClientLimit;
+
+use super::ClientContext;
+
+/// A plaintext connection with its session, and with a request that waits while memory is short.
+const CONNECTION_BYTES: u64 = 4 << 10;
+/// What TLS adds to that: keys, certificates and the buffer for a record.
+const TLS_BYTES: u64 = 8 << 10;
+/// What a handshake adds while it is in progress.
+const HANDSHAKE_BYTES: u64 = 24 << 10;
+
+/// What a connection needs room for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ConnectionUse {
+    NewSession,
+    /// A session that is resumed, or an operator's.
+    PreferredSession,
+    /// It has just been accepted.
+    Unknown,
+}
+
+/// How many connections there are of each kind.
+#[derive(Clone, Copy, Debug, Default)]
+struct ConnectionCounts {
+    open: u64,
+    with_session: u64,
+    with_tls: u64,
+    in_handshake: u64,
+}
+
+impl ConnectionCounts {
+    /// Whether one more connection fits, if `share` bytes are for connections.
+    const fn has_room(self, wanted: ConnectionUse, share: u64) -> bool {
+        let tls = self.with_tls * TLS_BYTES;
+        let sessions = (self.with_session + 1) * CONNECTION_BYTES + tls;
+        let all = (self.open + 1) * CONNECTION_BYTES + tls + self.in_handshake * HANDSHAKE_BYTES;
+        match wanted {
+            ConnectionUse::NewSession => sessions <= share,
+            ConnectionUse::PreferredSession => sessions <= share + share / 2,
+            ConnectionUse::Unknown => all <= share + share / 2 + share / 16,
+        }
+    }
+}
+
+impl ClientContext {
+    /// Whether the memory permits one more connection.
+    pub(super) fn has_memory_for(&self, wanted: ConnectionUse) -> bool {
+        if self.limits.get().settings.connections_max.is_some() {
+            return true;
+        }
+        let connections = &self.connections;
+        let counts = ConnectionCounts {
+            open: connections.len() as u64,
+            with_session: connections.num_clients(),
+            with_tls: connections.with_tls.load(Relaxed),
+            in_handshake: connections.handshakes.load(Relaxed),
+        };
+        counts.has_room(wanted, self.connection_bytes_max)
+    }
+
+    /// Counts and logs a connection for which there is no memory.
+    pub(super) fn report_refusal(&self, database: &Database, client: SocketAddr) {
+        let connections = &self.connections;
+        connections.rejected.fetch_add(1, Relaxed);
+        if database.overload().reach(ClientLimit::Connections) {
+            tracing::warn!(
+                target: "zkd::net::accepted", %client, connections = connections.len(), with_tls = connections.with_tls.load(Relaxed),
+                "client connections fill their share of memoryMaxBytes; closing the new one. Add memory or members, or set \
+                 maxCnxns if there is memory to spare"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How many connections of one kind a server with 256 MiB admits.
+    fn admitted(wanted: ConnectionUse, has_tls: bool) -> u64 {
+        let counts = |count: u64| {
+            // A connection's TLS is counted before it asks for a session.
+            let with_tls = if has_tls { count + 1 } else { 0 };
+            ConnectionCounts { open: count, with_session: count, with_tls, in_handshake: 0 }
+        };
+        (0..100_000).find(|count| !counts(*count).has_room(wanted, 64 << 20)).expect("a limit")
+    }
+
+    #[test]
+    fn room_is_kept_for_the_clients_of_a_failed_member_and_then_for_probes() {
+        let uses = [ConnectionUse::NewSession, ConnectionUse::PreferredSession, ConnectionUse::Unknown];
+        assert_eq!(uses.map(|wanted| admitted(wanted, false)), [16_384, 24_576, 25_600]);
+        assert_eq!(uses.map(|wanted| admitted(wanted, true)), [5461, 8192, 8533]);
+    }
+
+    #[test]
+    fn handshakes_count_only_against_new_connections() {
+        let storm = ConnectionCounts { open: 4000, in_handshake: 4000, ..ConnectionCounts::default() };
+        assert!(
+            !storm.has_room(ConnectionUse::Unknown, 64 << 20) && storm.has_room(ConnectionUse::NewSession, 64 << 20)
+        );
+    }
+}
