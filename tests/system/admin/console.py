@@ -50,6 +50,7 @@ TESTS = (
     verdicts.a_rebalance_that_achieves_nothing_says_why,
     verdicts.a_crash_is_a_recent_event_and_ends_a_members_trace,
     verdicts.the_leader_moves_to_the_member_of_the_dry_run,
+    verdicts.a_drain_asks_again_if_its_member_has_become_the_leader,
     verdicts.a_reload_applies_only_the_changes_that_were_shown,
     verdicts.members_change_as_planned_and_shown,
     surroundings.logins_at_two_members_of_one_host_both_hold,

@@ -80,6 +80,7 @@ function drain(id) {
     calls: on([id]),
     details: ({ remaining_clients: clients }) => clients?.length > 0 && table("Remaining clients", columns, clients),
     isFailure: (result) => !result.may_stop,
+    plan: (result) => result.message.includes("hand over the leadership"),
     confirm: "Drain",
   });
 }
@@ -104,6 +105,8 @@ function rebalance() {
     fields: [pace()],
     calls: on(members().map((member) => member.id)),
     isWarning: (result) => !result.even,
+    // Only the members that would send clients away have a result.
+    plan: Boolean,
     confirm: "Rebalance",
   });
 }

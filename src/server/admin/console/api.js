@@ -10,7 +10,7 @@
 
 const READ_MS = 6000;
 const CHANGE_MS = 15_000;
-/** The server sends a line every two seconds while an action runs. */
+/** The server sends several lines a second while an action runs. */
 const SILENCE_MS = 8000;
 
 /** @type {Access} */

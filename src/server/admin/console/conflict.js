@@ -1,7 +1,7 @@
 // A dialog that changes a znode only as the user has seen it. If somebody else was faster, it shows both states, keeps the user's
 // input, and offers to go on.
 import { isOutdated, read } from "./api.js";
-import { ask } from "./dialog.js";
+import { ask, guard } from "./dialog.js";
 import { element, notice, quiet } from "./dom.js";
 import { time } from "./words.js";
 
@@ -45,6 +45,7 @@ export function askToChange(znode, { title, fields, action, actionAnyway, show, 
       return false;
     }
   });
+  parts.form.querySelector("textarea")?.addEventListener("input", () => guard(parts, "Your text is not saved.", "Discard it"), { once: true });
   return parts;
 }
 

@@ -105,9 +105,9 @@ function statCard({ path, stat, owner, watches }, access) {
   return element("div", { class: "card" }, facts([
     ["Lifetime", lifetime(owner)],
     ["Created", `${time(stat.ctime)}, zxid ${stat.czxid}`],
-    ["Data changed", stat.version ? `${times(stat.version)}, last ${time(stat.mtime)}, zxid ${stat.mzxid}` : "never"],
+    ["Data changed", stat.version > 0 ? `${times(stat.version)}, last ${time(stat.mtime)}, zxid ${stat.mzxid}` : "never"],
     ["Children", stat.children ? `${number(stat.children)}; last created or deleted at zxid ${stat.pzxid}` : "none"],
-    ["ACL changed", stat.aversion ? times(stat.aversion) : "never"],
+    ["ACL changed", stat.aversion > 0 ? times(stat.aversion) : "never"],
     ["Watches", `${number(watches)} on this server`],
   ]), access.may_operate && element("p", { class: "links" }, ...more));
 }

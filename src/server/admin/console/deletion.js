@@ -52,8 +52,11 @@ export async function deleteSubtree(znode, changed) {
     if (typed(form.name) !== typed(nameIn(path))) throw new Error("That is not the name of this znode.");
     let isGone = false;
     try {
-      isGone = await deleteInSteps(subtree, progress, () => dialog.open);
+      const deleted = await deleteInSteps(subtree, progress, () => dialog.open);
+      isGone = deleted.isAll;
+      if (!dialog.open) tell(`Delete ${path}`, notice("warn", isGone ? "The whole subtree was deleted before that could be stopped." : deleted.text));
     } catch (error) {
+      if (!dialog.open) return tell(`Delete ${path}`, notice("error", message(error)));
       const before = subtree;
       // Without a new count, the dialog keeps the old one, and the server goes on refusing what that lacks.
       await read("znode", { path }).then(count).then(present, () => {});
@@ -77,28 +80,29 @@ export async function deleteSubtree(znode, changed) {
 }
 
 /**
- * Returns whether the subtree is gone.
+ * Returns whether the subtree is gone, and otherwise how far it has got.
  * @param {Subtree} subtree @param {HTMLElement} progress @param {() => boolean} isWanted
  */
 async function deleteInSteps({ top, znodes, newest }, progress, isWanted) {
   let deleted = 0;
-  const stopped = (/** @type {string} */ why) => new Error(`Stopped after deleting ${number(deleted)} of ${counted(znodes, "znode")}. ${why}`);
+  const soFar = () => `Stopped after deleting ${number(deleted)} of ${counted(znodes, "znode")}.`;
+  const stopped = (/** @type {string} */ why) => new Error(`${soFar()} ${why}`);
   for (let is_begun = false; isWanted(); is_begun = true) {
     const step = await change("delete_subtree", { ...seenData(top), newest, is_begun }, COUNT_MS).catch((error) => {
       throw is_begun ? stopped(message(error)) : error;
     });
     deleted += step.deleted;
     if (step.failure) throw stopped(step.failure);
-    if (step.is_done) return true;
+    if (step.is_done) return { isAll: true, text: "" };
     render(progress, `Deleted ${number(deleted)} of ${counted(znodes, "znode")}. Closing this dialog stops the deletion.`);
   }
-  return false;
+  return { isAll: false, text: soFar() };
 }
 
 /** @param {Subtree} before @param {Subtree} now */
 function difference(before, now) {
   const { path, stat } = now.top;
-  let what = `znodes were created below ${path}`;
+  let what = `znodes were created or changed below ${path}`;
   if (stat.version !== before.top.stat.version) what = `the data of ${path} have changed`;
   if (stat.czxid !== before.top.stat.czxid) what = `${path} was deleted, and created again at ${time(stat.ctime)}`;
   return `Nothing was deleted, because ${what}. The subtree had ${counted(before.znodes, "znode")}, and has ${number(now.znodes)} now.`;

@@ -37,6 +37,32 @@ export function dismiss(dialog) {
 }
 
 /**
+ * Makes the first attempt to close the dialog show a warning instead, and the browser ask before it leaves the page. Returns a
+ * function that ends this.
+ * @param {{ dialog: HTMLDialogElement, cancel: HTMLElement }} parts
+ * @param {string} text
+ * @param {string} cancelAnyway The text of `cancel` after the warning.
+ */
+export function guard({ dialog, cancel }, text, cancelAnyway) {
+  const warning = element("p", { class: "notice warn", role: "alert" }, text);
+  const guarding = new AbortController();
+  const { signal } = guarding;
+  function end() {
+    guarding.abort();
+    warning.remove();
+  }
+  addEventListener("beforeunload", (event) => event.preventDefault(), { signal });
+  dialog.addEventListener("close", end, { signal });
+  dialog.addEventListener("cancel", (event) => {
+    event.preventDefault();
+    cancel.parentElement?.before(warning);
+    cancel.textContent = cancelAnyway;
+    cancel.scrollIntoView({ block: "nearest" });
+  }, { signal, once: true });
+  return end;
+}
+
+/**
  * Asks for input. If `submit` fails, the dialog shows why and stays open. It also stays open if `submit` returns false.
  * @param {string} title
  * @param {import("./dom.js").Child[]} fields

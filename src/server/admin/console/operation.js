@@ -1,6 +1,6 @@
 // The dialog of an action: it shows a dry run first, then the progress and the result.
 import { act } from "./api.js";
-import { openDialog, tell } from "./dialog.js";
+import { guard, openDialog, tell } from "./dialog.js";
 import { button, element, message, notice, prose, quiet, render } from "./dom.js";
 import { history } from "./history.js";
 import { nameOf, overview } from "./overview.js";
@@ -176,9 +176,9 @@ export function operate(action) {
     reset();
     inputs.disabled = confirm.hidden = true;
     cancel.textContent = "Stop waiting";
-    const endGuard = guard(dialog, warning, cancel, action.ifInterrupted);
+    const endGuard = action.ifInterrupted ? guard({ dialog, cancel }, action.ifInterrupted, "Stop anyway") : undefined;
     const isDone = Boolean(await run(seen.calls, false));
-    endGuard();
+    endGuard?.();
     render(stage, isDone ? "Finished" : "Not completed");
     // After a failure, the same input can be checked again.
     Object.assign(confirm, { textContent: "Check", hidden: isDone });
@@ -197,25 +197,4 @@ export function operate(action) {
   };
   dialog.addEventListener("close", () => running.abort());
   if (form.checkValidity()) check();
-}
-
-/**
- * Makes the first attempt to close the dialog show `text` instead, and the browser ask before it leaves the page. Returns a
- * function that ends this.
- * @param {HTMLDialogElement} dialog @param {HTMLElement} warning @param {HTMLElement} cancel @param {string | undefined} text
- */
-function guard(dialog, warning, cancel, text) {
-  if (!text) return () => {};
-  const guarding = new AbortController();
-  const { signal } = guarding;
-  addEventListener("beforeunload", (event) => event.preventDefault(), { signal });
-  dialog.addEventListener("cancel", (event) => {
-    event.preventDefault();
-    render(warning, notice("warn", text));
-    cancel.textContent = "Stop anyway";
-  }, { signal, once: true });
-  return () => {
-    guarding.abort();
-    render(warning);
-  };
 }

@@ -7,6 +7,7 @@ import { Feed, greyIfStale } from "./feed.js";
 import { pageAddress, sessionLink, znodeLink } from "./links.js";
 import { lockedPage } from "./locked.js";
 import { memberIds, memberLink, nameOf } from "./overview.js";
+import { parentOf } from "./tree.js";
 import { duration, number, rate, sentence, time } from "./words.js";
 
 /** @typedef {import("./sessions.js").Session} Session */
@@ -75,6 +76,8 @@ export function closeButton({ id, connected, member, address, identities }, visi
     route: "session_close",
     calls: () => [{ member: connected ? member : visit.access.member, parameters: { id } }],
     fields: connected ? [facts([["Client", address], ["Identities", identities.join(", ")]])] : [],
+    // The recipes that it takes part in. The names of its ephemerals can change faster than anybody confirms.
+    plan: ({ ephemeral_paths }) => [...new Set(ephemeral_paths.map(parentOf))].sort(),
     listsPaths: true,
     confirm: "Close the session",
     isDangerous: true,

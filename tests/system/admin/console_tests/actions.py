@@ -34,6 +34,9 @@ def the_holder_of_a_lock_is_found_and_closed(consoles: Consoles, ensemble: Ensem
         console.button("Close the session").click()
         expect(console.dialog).to_contain_text(held)
         assert waiter.exists(held), "the dry run has closed the session"
+        holder.create("/other-lock", flags=EPHEMERAL)
+        console.submit("Close the session")
+        expect(console.dialog).to_contain_text(re.compile("/other-lock.*The plan has changed", re.S))
         console.confirm("Close the session")
         waiter.sync()
         assert not waiter.exists(held) and waiter.exists(waiting)

@@ -55,6 +55,8 @@ def a_conflict_shows_both_sides_and_keeps_the_input(consoles: Consoles, ensemble
             console.submit(button)
             expect(side(console, "As it is now").locator("pre")).to_have_text(now)
             expect(side(console, "As it was loaded").locator("pre")).to_have_text(before)
+        console.page.keyboard.press("Escape")
+        expect(console.dialog).to_contain_text("Your text is not saved")
         console.submit("Overwrite")
         expect(console.main.get_by_label("Data", exact=True)).to_have_text("mine")
 

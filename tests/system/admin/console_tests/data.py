@@ -1,5 +1,6 @@
 """The data page: reading, searching and changing znodes and their ACLs."""
 import base64
+import re
 
 from playwright.sync_api import expect
 
@@ -110,12 +111,15 @@ def a_subtree_is_deleted_as_confirmed(consoles: Consoles, ensemble: Ensemble) ->
         console.dialog.get_by_role("textbox").fill("other")
         console.submit("Delete 453 znodes")
         expect(console.dialog).to_contain_text("not the name")
+        client.set("/old/a/1", b"new")
+        console.dialog.get_by_role("textbox").fill("old")
+        console.submit("Delete 453 znodes")
+        expect(console.dialog).to_contain_text("Nothing was deleted")
         # As many znodes as before, but not the same.
         client.delete("/old/a/0")
         client.create("/old/late")
-        console.dialog.get_by_role("textbox").fill("old")
         console.submit("Delete 453 znodes")
-        expect(console.dialog).to_contain_text("Nothing was deleted, because znodes were created below /old")
+        expect(console.dialog).to_contain_text("Nothing was deleted, because znodes were created or changed below /old")
         assert client.exists("/old/a/1") and client.exists("/old/late")
         console.submit("Delete 453 znodes")
         expect(console.page.locator("h2.path")).to_have_text("/")
@@ -149,4 +153,14 @@ def children_are_usable(consoles: Consoles, ensemble: Ensemble, parents: list[st
     console.button("Delete").click()
     console.dialog.get_by_role("textbox").fill(parents[0][1:])
     console.submit("Delete 100,001 znodes")
+    expect(console.dialog).to_contain_text(re.compile("Deleted [1-9]"))
+    console.submit("Cancel")
+    expect(console.dialog).to_contain_text("Stopped after deleting")
+    deleted = int(re.findall(r"deleting ([\d,]+)", console.dialog.inner_text())[0].replace(",", ""))
+    with session(ensemble[1]) as client:
+        assert client.get(parents[0])[1]["numChildren"] == MANY_CHILDREN - deleted > 0, deleted
+    console.submit("Close")
+    console.button("Delete").click()
+    console.dialog.get_by_role("textbox").fill(parents[0][1:])
+    console.page.keyboard.press("Enter")
     expect(console.page.locator("h2.path")).to_have_text("/", timeout=300_000)

@@ -12,6 +12,7 @@ from admin.console_tests.appearance import tile
 from admin.console_tests.browser import ALICE, Consoles, admin_port, make_ensemble
 from support.ensemble import Ensemble, Member
 from support.ports import reserve_port
+from support.waiting import wait_until
 
 RECONFIG = {"reconfigEnabled": "true", "standaloneEnabled": "false"}
 
@@ -52,9 +53,12 @@ def a_rebalance_that_achieves_nothing_says_why(consoles: Consoles, plain: Ensemb
     reason = "Server 3 has gained nothing from moving"
     with make_ensemble(plain[1].server.binary) as ensemble:
         ensemble.wait_for_roles()
+        console = consoles.open(ensemble[1], ALICE)
+        console.button("Rebalance").click()
+        expect(console.dialog).to_contain_text("Nothing to do")
         with clients_of(ensemble, (12, 6)):
-            console = consoles.open(ensemble[1], ALICE)
-            console.button("Rebalance").click()
+            console.submit("Rebalance")
+            expect(console.dialog).to_contain_text("The plan has changed")
             expect(console.dialog).to_contain_text("would send 6 of its 12 clients")
             console.submit("Rebalance")
             expect(console.dialog).to_contain_text("Not completed", timeout=120_000)
@@ -93,6 +97,19 @@ def the_leader_moves_to_the_member_of_the_dry_run(consoles: Consoles, ensemble: 
     assert command(leader, "member", "resume", str(planned.number)).returncode == 0
 
 
+def a_drain_asks_again_if_its_member_has_become_the_leader(consoles: Consoles, ensemble: Ensemble) -> None:
+    ensemble.wait_for_roles()
+    member = ensemble.followers()[0]
+    console = consoles.of_alice(ensemble, "/member/%d" % member.number)
+    console.button("Drain").click()
+    expect(console.dialog).to_contain_text("/readyz fail and")
+    assert command(member, "leader", "move", str(member.number)).returncode == 0
+    assert command(member, "status", "--wait", "60", "--only-members").returncode == 0
+    console.submit("Drain")
+    expect(console.dialog).to_contain_text("The plan has changed")
+    assert ensemble.leader() is member
+
+
 def a_reload_applies_only_the_changes_that_were_shown(consoles: Consoles, ensemble: Ensemble) -> None:
     member = ensemble[2]
     config = Path(member.server.work, "zoo.cfg")
@@ -123,9 +140,9 @@ def members_change_as_planned_and_shown(consoles: Consoles, plain: Ensemble) -> 
         adding.submit("Add the member")
         expect(adding.dialog).to_contain_text("If you stop waiting, server 4 remains an observer")
         adding.page.keyboard.press("Escape")
-        expect(adding.dialog.get_by_role("alert")).to_contain_text("the change stays unfinished")
+        expect(adding.dialog).to_contain_text("the change stays unfinished")
         adding.submit("Stop anyway")
-        expect(adding.dialog).to_have_count(0)
+        wait_until(lambda: "server 4 remains an observer: the caller has disconnected" in ensemble[1].log_text(), "the change goes on")
 
         removing.submit("Remove server 3")
         expect(removing.dialog).to_contain_text("The plan has changed")

@@ -164,7 +164,7 @@ impl Rebalancing<'_> {
             self.look().await?;
             let spared = self.comebacks.spared_addresses();
             let deadline = Instant::now() + OVERVIEW_INTERVAL;
-            while clients.peek().is_some() && self.pace.wait(deadline).await {
+            while clients.peek().is_some() && self.pace.wait(deadline).await && !call.is_abandoned() {
                 let now = call.view.clock.now().instant;
                 if let Some(client) = clients.next().filter(|client| may_close(client, &spared, now)) {
                     client.connection.interrupt(|state| state.close_when_idle());

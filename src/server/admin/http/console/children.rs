@@ -6,7 +6,6 @@ use serde_json::json;
 use tokio::task::yield_now;
 use zkd_client::Watch;
 use zkd_core::database::pipeline::Database;
-use zkd_core::database::tree::ZnodeRef;
 
 use super::super::super::path_reader::PathReader;
 use super::{ApiError, HttpCall, HttpResult, ZNODES_AT_ONCE, parameter, path_parameter, respond};
@@ -89,7 +88,7 @@ impl Page {
     fn respond(&self, database: &Database, reader: &PathReader, parent: &str) -> HttpResult {
         let shown = |name: &String| {
             let path = format!("{}/{name}", parent.trim_end_matches('/'));
-            let count = database.tree().find(&path).map(ZnodeRef::num_children)?;
+            let count = database.tree().find(&path)?.stat().num_children;
             let own_branches = reader.branches_to_own_subtrees(database, &path).len();
             let is_listed = own_branches == 0 && reader.may_list(database, &path);
             Some(json!({ "name": name, "children": if is_listed { count as usize } else { own_branches } }))

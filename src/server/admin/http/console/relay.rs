@@ -29,7 +29,8 @@ use super::super::routes::RouteHandler;
 use super::reports::admin_url;
 use super::{AdminRoute, ApiError, Content, HttpCall, HttpResult, Methods, Rights, Visitor, body, reply};
 
-const HEARTBEAT: Duration = Duration::from_secs(2);
+/// Only a write shows that the browser has left, which is how its user stops an action.
+const HEARTBEAT: Duration = Duration::from_millis(100);
 /// How long another member may be silent. One that runs an action sends a line every second.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// How many lines wait for a slow browser.

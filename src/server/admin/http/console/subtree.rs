@@ -16,8 +16,8 @@ use super::super::super::view::ServerView;
 use super::seen::SeenZnode;
 use super::{ApiError, ApiResult, HttpCall, HttpResult, ZNODES_AT_ONCE, body, log_change, path_parameter, respond};
 
-/// After this time a deletion responds with its progress, and the page asks for the rest.
-const STEP_TIME: Duration = Duration::from_secs(2);
+/// After this time a deletion responds with its progress, and the page asks for the rest. The user can stop it only then.
+const STEP_TIME: Duration = Duration::from_millis(100);
 /// Requests in flight. Few enough to leave room for other clients.
 const BATCH: usize = 200;
 /// A batch ends early if its paths are longer than this together.
@@ -28,7 +28,7 @@ const BATCH_BYTES: usize = 256 << 10;
 struct SubtreeDeletion {
     #[serde(flatten)]
     top: SeenZnode,
-    /// As [`count`] has returned it. A znode with a later czxid was not counted.
+    /// As [`count`] has returned it. A znode with a later mzxid was created or changed since.
     newest: String,
     /// Whether an earlier request has begun this deletion.
     #[serde(default)]
@@ -39,7 +39,7 @@ struct SubtreeDeletion {
 struct SubtreeSize {
     znodes: usize,
     ephemerals: usize,
-    /// The greatest czxid.
+    /// The greatest mzxid.
     newest: i64,
 }
 
@@ -64,11 +64,12 @@ pub(in super::super) async fn delete(HttpCall { admin, route, visitor, request }
     log_change(route, visitor, &top.path);
     let seen = top.clone();
     visitor.with_client(view, move |client| seen.check_data(client)).await?;
+    let began = Instant::now();
     if !is_begun && measure(view, &reader, &top.path).await?.newest > newest {
         return Err(ApiError::outdated());
     }
 
-    let (began, mut deleted) = (Instant::now(), 0);
+    let mut deleted = 0;
     let outcome: ApiResult<bool> = async {
         while began.elapsed() < STEP_TIME {
             let paths = next_batch(&view.database.read(), &reader, &top.path, newest)?;
@@ -100,7 +101,7 @@ async fn measure(view: &ServerView, reader: &PathReader, path: &str) -> ApiResul
             top.scan_subtree(from, ZNODES_AT_ONCE, |znode| {
                 size.znodes += 1;
                 size.ephemerals += usize::from(matches!(znode.owner(), ZnodeOwner::Session(_)));
-                size.newest = size.newest.max(znode.stored_stat().czxid);
+                size.newest = size.newest.max(znode.stored_stat().mzxid);
                 if refusal.is_none() && znode.num_children() > 0 {
                     refusal = check_listable(&database, reader, &znode.path()).err();
                 }
@@ -134,8 +135,8 @@ fn next_batch(database: &Database, reader: &PathReader, top: &str, newest: i64) 
         for parent in ancestors(&path).take_while(|parent| parent.len() >= top.len() && !covers(parent, checked)) {
             check_listable(database, reader, parent)?;
         }
-        if znode.stored_stat().czxid > newest {
-            return Err(ApiError::refused(format!("{path} was created after the znodes were counted.")));
+        if znode.stored_stat().mzxid > newest {
+            return Err(ApiError::refused(format!("{path} was created or changed after the znodes were counted.")));
         }
         bytes += path.len();
         paths.push(path);
