@@ -46,7 +46,9 @@ fn a_silent_connection_does_not_keep_a_session_from_resuming_and_stays_open() {
 
 /// A quarter of 32 MiB, at 4 KiB each.
 const SESSIONS_IN_32_MIB: usize = 2048;
-const SMALL_SERVER: &str = "memoryMaxBytes=32M\nmaxClientCnxns=0\nforceSync=no\n";
+/// The clients send no pings, and so many take long to connect.
+const SMALL_SERVER: &str =
+    "memoryMaxBytes=32M\nmaxClientCnxns=0\nforceSync=no\nminSessionTimeout=900000\nmaxSessionTimeout=900000\n";
 
 fn connect_all(server: &Server, count: usize) -> Vec<Client> {
     zkd_io::platform::raise_descriptor_limit().expect("enough file descriptors");
