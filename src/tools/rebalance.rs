@@ -9,11 +9,12 @@ use serde_json::{Value, json};
 use zkd_client::admin_api::Rebalance;
 use zkd_client::admin_api::http_client::ActionEvent;
 use zkd_client::admin_api::overview::{Member, Overview};
-use zkd_client::admin_api::rebalance::{ClientShare, RebalancePasses, RebalanceVerdict, balanced_clients};
+use zkd_client::admin_api::rebalance::{ClientShare, RebalancePasses, RebalanceVerdict, balanced_clients, overloaded};
 use zkd_io::terminal::print_error_line;
 use zkd_io::terminal::safe_text::Safe;
 
 use crate::common::connect_args::ConnectArgs;
+use crate::common::contract::Outcome;
 use crate::common::table::align;
 use crate::common::values;
 
@@ -65,8 +66,9 @@ pub fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     let rows: Vec<_> = after.members.iter().map(|member| row(member, &before, &after)).collect();
     let lines: Vec<_> = message.lines().map(|line| Safe(line).to_string()).collect();
     let message = format!("{}\n{}", table(&rows, args.dry_run), lines.join("\n"));
-    let success = remote.finish(&json!({ "message": message, "even": even, "lost": lost, "members": rows }))?;
-    Ok(if is_success { success } else { ExitCode::FAILURE })
+    let outcome = Outcome::new(!overloaded(&before).is_empty(), message)
+        .with(&json!({ "even": even, "lost": lost, "members": rows }));
+    remote.report(if is_success { outcome } else { outcome.failing(1, lines.last().map_or("", String::as_str)) })
 }
 
 fn row(member: &Member, before: &Overview, after: &Overview) -> Value {

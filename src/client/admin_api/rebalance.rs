@@ -39,7 +39,7 @@ pub fn balanced_clients(member: &Member) -> Option<u64> {
 }
 
 /// The members with more than their share.
-fn overloaded(overview: &Overview) -> Vec<&Member> {
+pub fn overloaded(overview: &Overview) -> Vec<&Member> {
     let share = ClientShare::of(overview);
     let has_surplus = |member: &&Member| balanced_clients(member).is_some_and(|clients| share.surplus(clients) > 0);
     overview.members.iter().filter(has_surplus).collect()
@@ -137,7 +137,7 @@ impl RebalancePasses {
             }));
         }
         let result = match (even, overloaded(before).is_empty(), self.is_dry_run) {
-            (true, true, _) => "Nothing to do: the clients are spread evenly.",
+            (true, true, _) => "Nothing to change: the clients are spread evenly.",
             (true, false, _) => "The clients are spread evenly now.",
             (false, _, true) => "Nothing was changed.",
             (false, _, false) => "The clients could not be spread evenly.",

@@ -211,6 +211,12 @@ impl QuorumPeer {
         self.state.log.committed
     }
 
+    /// Whether this server works with a quorum, and has logged a txn that is not committed yet.
+    #[must_use]
+    pub fn awaits_commit(&self) -> bool {
+        self.state.role_status.mode.has_quorum() && self.state.log.last > self.state.log.committed
+    }
+
     /// Whether a server that has to stop has finished what it has accepted. On a full disk it cannot finish the rest, and no
     /// client has received a response to those writes.
     #[must_use]
@@ -353,6 +359,10 @@ impl QuorumPeer {
                 }
             }
             Input::ElectionAtConfiguredAddress(server) => self.state.members.set_at_configured_address(server, true),
+            Input::LinkTested(server, result) => {
+                self.state.detector.link_tests.insert(server, result);
+                self.state.report_status(self.state.role_status.clone());
+            }
             Input::PeerInputPaused => {
                 self.state.pauses.note_pause(now);
                 self.state.detector.backlogged_at = Some(now.instant);
@@ -387,7 +397,7 @@ impl QuorumPeer {
 
     fn connect(&mut self, now: Now, connection: &Arc<ClientConnection>, request: &SessionRequest) -> Outcome {
         let state = &mut self.state;
-        if state.withholds_tree() {
+        if state.withholds_tree() || state.detector.cut_off_since.is_some() {
             state.outbox.abort_client(connection);
             return Ok(());
         }

@@ -27,7 +27,7 @@ pub(crate) fn packet(packet: &Packet) -> String {
         Packet::Trunc(zxid) => format!("TRUNC {zxid}"),
         Packet::Snap(zxid) => format!("SNAP {zxid}"),
         Packet::LeaderInfo { zxid, .. } => format!("LEADERINFO {zxid}"),
-        Packet::AckEpoch { zxid, epoch } => format!("ACKEPOCH {zxid} epoch={epoch}"),
+        Packet::AckEpoch { zxid, epoch, .. } => format!("ACKEPOCH {zxid} epoch={epoch}"),
         Packet::LearnerInfo(LearnerInfo { observer, epoch, .. }) => {
             format!("{} accepted={epoch}", if *observer { "OBSERVERINFO" } else { "FOLLOWERINFO" })
         }
@@ -116,7 +116,7 @@ pub(crate) fn packet_bytes(from: Node, words: &[&str], requested: Option<Session
             features: if words.contains(&"0.3.0") { PeerFeatures::ObserverMaster } else { PeerFeatures::Apache },
             configurations: Vec::new(),
         },
-        "ACKEPOCH" => Packet::AckEpoch { zxid: place()?, epoch: number(words, "epoch", -1)? },
+        "ACKEPOCH" => Packet::AckEpoch { zxid: place()?, epoch: number(words, "epoch", -1)?, has_accepted_loss: false },
         "DIFF" => Packet::Diff(place()?),
         "TRUNC" => Packet::Trunc(place()?),
         "SNAP" if words.contains(&"unfinished") => Packet::Snap(place()?),
@@ -197,8 +197,17 @@ pub(crate) fn notification_bytes(from: Node, words: &[&str]) -> Result<Vec<u8>, 
     let config = Some(Bytes::from(value(words, "config").unwrap_or_default().replace(';', "\n")));
     let version = number(words, "version", 2)?;
     let mut bytes = Vec::new();
-    Notification { state, vote, version, config, second_config: None, features: PeerFeatures::Apache, committed: None }
-        .encode(&mut bytes);
+    Notification {
+        state,
+        vote,
+        version,
+        config,
+        second_config: None,
+        features: PeerFeatures::Apache,
+        doubts_leader: false,
+        committed: None,
+    }
+    .encode(&mut bytes);
     if let Some(length) = value(words, "bytes") {
         bytes.resize(4 + length.parse::<usize>().map_err(|error| error.to_string())?, 0);
     }

@@ -62,7 +62,13 @@ pub(in super::super) async fn list(call: &ActionCall, ListSettings { own }: List
         let value = if own && (row.is_shared || !row.is_secret) { Some(text.to_owned()) } else { setting.value };
         Some(ListedSetting { value, ..setting }).filter(|setting| setting.origin != SettingOrigin::Default)
     });
-    Ok(SettingList { settings: rows.collect() })
+    let others = config.written.effective().filter_map(|(key, text)| {
+        Key::find(key).filter(|row| !row.is_for_ensemble() && !row.is_membership())?;
+        let ShownSetting { setting, hidden } = shown(&config, key);
+        let value = if hidden { None } else { Some(text.to_owned()) };
+        Some(ListedSetting { value, ..setting }).filter(|setting| setting.origin != SettingOrigin::Default)
+    });
+    Ok(SettingList { settings: rows.collect(), others: own.then(|| others.collect()) })
 }
 
 pub(in super::super) async fn get(call: &ActionCall, GetSetting { key }: GetSetting) -> ApiResult<ShownSetting> {

@@ -55,7 +55,7 @@ def a_rebalance_that_achieves_nothing_says_why(consoles: Consoles, plain: Ensemb
         ensemble.wait_for_roles()
         console = consoles.open(ensemble[1], ALICE)
         console.button("Rebalance").click()
-        expect(console.dialog).to_contain_text("Nothing to do")
+        expect(console.dialog).to_contain_text("Nothing to change")
         with clients_of(ensemble, (12, 6)):
             console.submit("Rebalance")
             expect(console.dialog).to_contain_text("The plan has changed")
