@@ -75,7 +75,7 @@ impl Learner {
         let target = self.dialling.target();
         if target != self.leader && election.has_heard_voter(target, doubt.since) {
             // A late response shows an outage at this end. TCP then needs about as long again to bring the master's packets.
-            let leaves_at = *doubt.leaves_master_at.get_or_insert(now.instant + now.since(doubt.since));
+            let leaves_at = *doubt.leaves_master_at.get_or_insert_with(|| now.instant + now.since(doubt.since));
             if leaves_at <= now.instant {
                 return Err(self.leave_silent(peer, now, ""));
             }

@@ -374,7 +374,7 @@ impl PeerState {
             return self.unused_restore();
         };
         let is_newest_fact = self.has_history() && self.provenance.known_committed.epoch() < restore;
-        self.unused_restore().or(is_newest_fact.then_some(restore))
+        self.unused_restore().or_else(|| is_newest_fact.then_some(restore))
     }
 
     /// D5: whether a leader with these epochs was neither restored to this server's point, nor later.
