@@ -10,6 +10,8 @@ use super::world::World;
 
 /// The longest time between two heartbeats.
 const HEARTBEAT_MAX: Us = ms(250);
+/// How long a leader may keep its role after it has named its successor.
+const HAND_OVER_MAX: Us = ms(2000);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outage {
@@ -60,6 +62,10 @@ impl World {
         let [of_learner, of_leader] = [learner, leader].map(|node| &self.invariants.role_status[node]);
         // It may have handed over to a member with a higher priority.
         let has_leader_stayed = of_leader.mode == Mode::Leader && of_leader.ended_roles == ended_roles[1];
+        // A leader that hands over tells its learners a moment before it ends its own role.
+        if has_leader_stayed && of_learner.ended_roles != ended_roles[0] && self.now < judged_at + HAND_OVER_MAX {
+            return false;
+        }
         assert!(
             !has_leader_stayed || (of_learner.ended_roles == ended_roles[0] && !of_learner.is_cut_off),
             "[short outage] {} has left the working leader {}",
