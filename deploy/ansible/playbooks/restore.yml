@@ -1,0 +1,20 @@
+# Replaces the database of every member with a backup.
+- name: Inspect the hosts
+  hosts: zkd:zkd_retired
+  gather_facts: false
+  # No any_errors_fatal here: it would end the run at a host that does not answer.
+  tasks:
+    - name: Inspect the hosts
+      ansible.builtin.import_role:
+        name: zkd.ensemble.zkd
+        tasks_from: inspect
+
+- name: Restore the ensemble
+  hosts: zkd_present
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Restore the ensemble
+      ansible.builtin.import_role:
+        name: zkd.ensemble.zkd
+        tasks_from: restore

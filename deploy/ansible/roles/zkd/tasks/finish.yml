@@ -1,0 +1,24 @@
+- name: Configure the backup
+  ansible.builtin.import_tasks: backup.yml
+
+- name: Stop renewing the certificates of former members
+  zkd.ensemble.run:
+    executable: "{{ zkd_executable }}"
+    argv: [cert, forget, "{{ item }}", --dir, "{{ zkd_directory }}"]
+  delegate_to: localhost
+  become: false
+  run_once: true
+  loop: "{{ zkd_hosts | selectattr('is_retired') | map(attribute='address') }}"
+  when:
+    - not zkd_own_certificates
+    - zkd_silent_hosts | length == 0
+    - zkd_has_leader
+
+- name: Report the hosts that were skipped
+  ansible.builtin.fail:
+    msg: No answer from {{ zkd_silent_hosts | join(', ') }}. Only the other hosts match the inventory.
+  run_once: true
+  when: zkd_silent_hosts | length > 0
+
+- name: Check the ensemble
+  ansible.builtin.import_tasks: healthy.yml

@@ -1,0 +1,49 @@
+# Brings back the members that are down, and makes the membership match the inventory.
+- name: List the members
+  ansible.builtin.import_tasks: list_members.yml
+
+- name: Get a quorum
+  ansible.builtin.include_tasks: quorum.yml
+  when: not zkd_has_leader
+
+- name: End a check that has no ensemble to ask
+  ansible.builtin.meta: end_play
+  when: ansible_check_mode and not zkd_has_leader
+
+- name: Compare the members with the inventory
+  ansible.builtin.set_fact:
+    zkd_plan: "{{ zkd_hosts | zkd.ensemble.plan(zkd_listing.output) }}"
+  run_once: true
+
+- name: Refuse members that do not match the inventory
+  ansible.builtin.fail:
+    msg: "{{ zkd_plan.problems | join(' ') }}"
+  when: zkd_plan.problems | length > 0
+  run_once: true
+
+- name: Set up the servers that are down or new
+  ansible.builtin.include_tasks: set_up.yml
+  when: inventory_hostname in zkd_plan.down
+
+- name: Wait for the members that were down
+  ansible.builtin.include_tasks: wait.yml
+  when:
+    - inventory_hostname in zkd_plan.down
+    - zkd_host.id in zkd_listing.output.members | map(attribute='id')
+
+- name: Change the membership
+  ansible.builtin.include_tasks: change_member.yml
+  loop: "{{ zkd_plan.changes }}"
+  loop_control:
+    loop_var: zkd_change
+  when: inventory_hostname == ansible_play_hosts | first
+
+- name: List the members again
+  ansible.builtin.include_tasks: list_members.yml
+  when: (zkd_plan.down + zkd_plan.changes) | length > 0
+
+- name: Put the leader last
+  ansible.builtin.group_by:
+    key: "{{ 'zkd_leader' if zkd_host.id == zkd_listing.output.leader else 'zkd_followers' }}"
+  when: inventory_hostname not in zkd_plan.down
+  changed_when: false
