@@ -72,6 +72,10 @@ class BootedDebian:
         self.start()
         self.run("systemctl start --no-block multi-user.target")
 
+    def launcher(self) -> list[str]:
+        """A command that systemd-nspawn is started through."""
+        return []
+
     def start(self):
         prefix = []
         if self.emulation:
@@ -82,7 +86,7 @@ class BootedDebian:
             self.write("/etc/systemd/system/service.d/qemu.conf", "[Service]\nMemoryDenyWriteExecute=false\n")
         with open(self.log_file, "wb") as log:
             self.nspawn = subprocess.Popen(
-                [*prefix, NSPAWN, "--register=no", "--keep-unit", "--private-network", "--console=pipe", "--directory",
+                [*self.launcher(), *prefix, NSPAWN, "--register=no", "--keep-unit", "--private-network", "--console=pipe", "--directory",
                  self.root, "--boot", "systemd.unit=basic.target"], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.first_process = wait_until(self.find_first_process, "systemd should start; %s has its output" % self.log_file)
         wait_until(lambda: self.run("systemctl is-active basic.target", check=False) == "active", "systemd should boot")
