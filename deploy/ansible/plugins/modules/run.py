@@ -65,7 +65,8 @@ def main() -> None:
         module.fail_json(msg=f"{command[0]} exited with status {status}, and printed no JSON: {stderr.strip()}", output={})
     changed = output.get("changed", False)
     if status != 0:
-        module.fail_json(msg=output.get("error") or output.get("message") or stderr.strip(), changed=changed, output=output)
+        reason = output.get("error") or output.get("message") or output.get("verdict", {}).get("text") or stderr.strip()
+        module.fail_json(msg=reason, changed=changed, output=output)
     module.exit_json(changed=changed, output=output)
 
 
