@@ -25,7 +25,7 @@
         tasks_from: mend
 
 - name: Update one member at a time, the leader last
-  hosts: zkd_followers:zkd_leader
+  hosts: zkd_draining:zkd_followers:zkd_leader
   gather_facts: false
   any_errors_fatal: true
   serial: 1

@@ -115,8 +115,10 @@ def check_upgrade(site: Site) -> str:
     assert len(planned) == 3 and planned[-1] == leader, planned
     site.hosts[2].run("printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d")
     site.ansible.run("site", kill_at="Upload the package")
-    assert any(member["draining"] for member in site.ask("member", "list")["members"])
-    assert site.ansible.run("site").changed_by("Run dpkg") == planned
+    listing = site.ask("member", "list")
+    [drained] = [host_name(member["id"]) for member in listing["members"] if member["draining"]]
+    upgraded = site.ansible.run("site").changed_by("Run dpkg")
+    assert len(upgraded) == 3 and (upgraded[0], upgraded[-1]) == (drained, host_name(listing["leader"])), upgraded
     for number, process in zip(site.members, site.processes()):
         site.hosts[number].run("cmp /proc/%s/exe %s" % (process, site.hosts[number].copy(site.zkd)))
     site.check_application()

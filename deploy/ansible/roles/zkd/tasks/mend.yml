@@ -42,8 +42,9 @@
   ansible.builtin.include_tasks: list_members.yml
   when: (zkd_plan.down + zkd_plan.changes) | length > 0
 
-- name: Put the leader last
+# A member that an interrupted run has drained takes no clients, so it must be finished before another is drained.
+- name: Put a draining member first, and the leader last
   ansible.builtin.group_by:
-    key: "{{ 'zkd_leader' if zkd_host.id == zkd_listing.output.leader else 'zkd_followers' }}"
+    key: "{{ 'zkd_draining' if zkd_host.id in zkd_draining_ids else 'zkd_leader' if zkd_host.id == zkd_listing.output.leader else 'zkd_followers' }}"
   when: inventory_hostname not in zkd_plan.down
   changed_when: false

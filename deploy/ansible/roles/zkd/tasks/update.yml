@@ -45,7 +45,7 @@
     argv: "{{ ['member', 'resume', zkd_host.id | string] + zkd_connection }}"
   delegate_to: localhost
   become: false
-  when: zkd_host.id in zkd_listing.output.members | selectattr('draining') | map(attribute='id')
+  when: zkd_host.id in zkd_draining_ids
 
 - name: Enable the service
   ansible.builtin.import_tasks: service.yml

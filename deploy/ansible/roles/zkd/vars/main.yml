@@ -3,6 +3,7 @@ zkd_current_hosts: "{{ zkd_hosts | rejectattr('is_retired') }}"
 zkd_silent_hosts: "{{ zkd_current_hosts | rejectattr('state') | map(attribute='name') }}"
 zkd_is_new_ensemble: "{{ zkd_hosts | selectattr('state') | selectattr('state.epoch') | length == 0 }}"
 zkd_package_is_outdated: "{{ zkd_host.state.package_checksum != zkd_package_file.stat.checksum }}"
+zkd_draining_ids: "{{ zkd_listing.output.members | selectattr('draining') | map(attribute='id') }}"
 zkd_has_leader: "{{ zkd_listing.output.leader | default(none) is not none }}"
 
 # How the control host reaches the ensemble.
