@@ -85,7 +85,7 @@ class Site:
                 self.application.check(reader)
 
     def wipe(self, number: int) -> None:
-        self.hosts[number].run("dpkg --purge zkd; rm -rf /etc/zookeeper /var/lib/zookeeper /var/lib/zkd /var/cache/zkd")
+        self.hosts[number].run("systemctl stop zkd zkd-backup; dpkg --purge zkd; rm -rf /etc/zookeeper /var/lib/zookeeper /var/lib/zkd /var/cache/zkd")
 
 
 def settings_in(text: str) -> set[str]:
