@@ -9,6 +9,7 @@ use zkd_core::replication::peer::{Input, Mode};
 use zkd_core::replication::zab::{Membership, PeerState};
 use zkd_core::wire::ids::{Epoch, Sid};
 
+use super::environment::FULL_RETRY;
 use super::network::ConnectionKind;
 use super::plan::sid;
 use super::schedule::{Us, ms};
@@ -36,6 +37,8 @@ pub(crate) struct Rejoining {
     dialled_at: BTreeMap<usize, Us>,
     /// The members that have met an old connection of their own at a leader. They may avoid it even in its next epoch.
     delayed: BTreeSet<usize>,
+    /// The servers whose last write has found the disk full.
+    short_of_space: BTreeSet<usize>,
 }
 
 struct Joiner {
@@ -61,6 +64,11 @@ impl World {
 
     /// Looks at an input that a server is about to handle.
     pub(crate) fn note_witness(&mut self, node: usize, input: &Input) {
+        match input {
+            Input::DiskFull { is_full: true } => _ = self.rejoining.short_of_space.insert(node),
+            Input::DiskFull { is_full: false } => _ = self.rejoining.short_of_space.remove(&node),
+            _ => {}
+        }
         let Input::Notified(from, notification, _) = input else { return };
         let Some((epoch, leader)) = self.invariants.leaders.newest() else { return };
         let names_leader = notification.state != PeerState::Looking && notification.vote.leader == sid(leader).0;
@@ -133,7 +141,14 @@ impl World {
         let plan = &self.plan;
         let round_trip = plan.distance.longest_round_trip() + 4 * plan.latency;
         let round_trips = CONNECTIONS * (ROUND_TRIPS_PER_CONNECTION + plan.distance.handshake_round_trips);
-        round_trips * round_trip + FLUSHES * plan.flush + TRANSFER + self.configured_waits(node) + self.aftermath(node)
+        // It learns that there is space again only at its next try.
+        let retry = if self.rejoining.short_of_space.contains(&node) { FULL_RETRY } else { 0 };
+        round_trips * round_trip
+            + retry
+            + FLUSHES * plan.flush
+            + TRANSFER
+            + self.configured_waits(node)
+            + self.aftermath(node)
     }
 
     /// The time for which settings make a member wait, although the leader works.
