@@ -113,8 +113,8 @@ fn a_write_happens_only_with_its_parent_and_its_version() {
 #[test]
 fn a_value_that_the_server_would_refuse_fails_the_dry_run_and_creates_no_parents() {
     let server = Server::standalone("jute.maxbuffer=4096\n");
-    for option in ["--dry-run", ""] {
-        refuse(&server, &format!("put /a/b {} --parents {option}", "x".repeat(5000)), "jute.maxbuffer");
+    for options in ["--parents --dry-run", "--parents"] {
+        refuse(&server, &format!("put /a/b {} {options}", "x".repeat(5000)), "jute.maxbuffer");
     }
     assert_eq!(text(&server, "ls"), "zookeeper\n");
     assert_eq!(object(&server, &format!("put /a/b {} --parents", "x".repeat(4000)))["created"], true);
