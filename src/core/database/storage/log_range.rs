@@ -39,10 +39,12 @@ pub fn read_txns_between(
     let mut txns = Vec::new();
     let mut bytes = 0;
     let mut last = None;
+    let mut has_until = false;
     // The beginning of an epoch is no txn, so the log need not have it.
     let from_is_txn = from.counter() != 0;
     while let Some(zxid) = walk.advance()? {
         if zxid >= until {
+            has_until = zxid == until;
             break;
         }
         if zxid > from {
@@ -64,7 +66,9 @@ pub fn read_txns_between(
     }
     let lacks_from = from_is_txn && last.is_none();
     let end = last.unwrap_or(from);
-    let reaches_until = follows(end, until) && hides_no_gap(end, until);
+    // A former observer can have `until` only in memory. The snapshot that shows its gap is then later than that txn.
+    let is_end_certain = has_until || end.epoch() == until.epoch();
+    let reaches_until = is_end_certain && follows(end, until) && hides_no_gap(end, until);
     if lacks_from || !reaches_until {
         return Ok(None);
     }
@@ -114,6 +118,15 @@ mod tests {
         assert_eq!(range(&disk, (1, 2), (2, 4), 1000), None, "the log ends before");
         assert_eq!(range(&disk, (1, 1), (2, 2), 50), None, "that is too much");
         assert_eq!(range(&log(&[]), (1, 1), (2, 2), 1000), None);
+    }
+
+    #[test]
+    fn an_observer_that_has_kept_no_log_leaves_a_gap_before_the_txns_in_its_memory() {
+        for logged in [&[(1, 1), (1, 2)][..], &[(1, 1), (1, 2), (5, 1)]] {
+            let disk = log(logged);
+            disk.put(Dir::Snapshots, "snapshot.40000000a", "");
+            assert_eq!(range(&disk, (1, 1), (4, 1), 1000), None, "{logged:?}");
+        }
     }
 
     #[test]
