@@ -187,14 +187,14 @@ def check_large_packet(binary: str) -> str:
     with RelayedEnsemble(zkd(binary), 3, SETTINGS) as ensemble, same_leader(ensemble) as leader:
         counter = Counter(ensemble.followers()[0])
         lines = ensemble.relays_to(leader)
-        connections = [len(line.accepted) for line in lines]
+        connections = [line.learner_connections for line in lines]
         for line in lines:
             line.bytes_per_second = len(value) / STALL_SECONDS
         began = time.monotonic()
         counter.write(value)
         seconds = time.monotonic() - began
         assert seconds > STALL_SECONDS, "the test is wrong: the write has not taken the slow line"
-        assert_equal("the followers' connections to the leader", [len(line.accepted) for line in lines], connections)
+        assert_equal("the followers' connections to the leader", [line.learner_connections for line in lines], connections)
     return "a write that takes %.1f s on slow lines causes no election" % seconds
 
 

@@ -78,7 +78,8 @@ def check_slow_transfer(kind):
         wait_until(lambda: learner.mode() == "follower",
                    lambda: "expected that server 3 becomes a follower, it is %s" % learner.mode())
         seconds = time.monotonic() - began
-        assert len(relay.accepted) == 1, "expected one connection to the leader, the learner has made %d" % len(relay.accepted)
+        connections = relay.learner_connections
+        assert connections == 1, "expected one connection to the leader, the learner has made %d" % connections
         assert seconds > 2 * LIMIT_SECONDS, "the test is too fast to show anything: the transfer took %.1f s" % seconds
         tree = ensemble.tree(learner)
         wrong = [number for number in range(VALUES) if tree.get("/value-%d" % number, (None,))[0] != VALUE]

@@ -10,6 +10,7 @@ from support.ensemble import Ensemble, Member
 from support.ports import reserve_port
 
 PIECE_BYTES = 16384
+LINK_TEST_MARK = b"\xffzkdtest"
 
 
 def shut_down(connection: socket.socket) -> None:
@@ -33,6 +34,8 @@ class Relay:
         self.refuses = False
         # The ends at which connections were accepted.
         self.accepted: list[socket.socket] = []
+        # How many of them have begun with something else than a link test.
+        self.learner_connections = 0
         self.listener = socket.create_server(("127.0.0.1", self.port))
         threading.Thread(target=self.accept, daemon=True).start()
 
@@ -53,6 +56,8 @@ class Relay:
 
     def forward(self, source: socket.socket, sink: socket.socket) -> None:
         with contextlib.suppress(OSError):
+            if source in self.accepted and not LINK_TEST_MARK.startswith(source.recv(len(LINK_TEST_MARK), socket.MSG_PEEK)):
+                self.learner_connections += 1
             while (piece := source.recv(PIECE_BYTES)) and (piece := self.rewrite(piece)):
                 self.flows.wait()
                 sink.sendall(piece)
