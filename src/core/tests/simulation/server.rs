@@ -32,6 +32,9 @@ use super::support::quorum_port::QuorumPort;
 use super::support::storage::{Storage, files_config};
 use super::world::{Phase, World};
 
+/// A real server would use a whole core if its ticks went on like that.
+const URGENT_TICKS_MAX: u32 = 200;
+
 /// The machine of a server.
 pub(crate) struct Server {
     pub(crate) node: usize,
@@ -83,6 +86,8 @@ pub(crate) struct Process {
     stepping: bool,
     /// The time of the scheduled tick.
     tick_at: Option<Instant>,
+    /// How many ticks in a row have left the next one due at once.
+    urgent_ticks: u32,
     pub(crate) stopping: bool,
     /// The timeout of the last attempt to connect to a leader.
     pub(crate) dial_timeout: Us,
@@ -228,6 +233,7 @@ impl World {
             inbox: self.plan.has_oracle.then_some(Input::Oracle(OracleAnswer::No)).into_iter().collect(),
             stepping: false,
             tick_at: None,
+            urgent_ticks: 0,
             stopping: false,
             dial_timeout: 0,
             storage,
@@ -285,16 +291,29 @@ impl World {
             }
             self.process(node).program.machine().handle(now, input);
         }
-        let process = self.process(node);
-        if process.program.machine().next_deadline().is_some_and(|at| at <= now.instant) {
-            process.program.machine().handle(now, Input::Tick);
-        }
-        if process.back_pressure.is_paused() {
+        self.tick_if_due(node);
+        if self.process(node).back_pressure.is_paused() {
             self.trace_input(node, &Input::PeerInputPaused);
             self.process(node).program.machine().handle(now, Input::PeerInputPaused);
         }
         self.add_to_fingerprint(node as u64, now.instant.as_millis());
         self.settle(node);
+    }
+
+    fn tick_if_due(&mut self, node: usize) {
+        let now = self.clock(node);
+        let process = self.process(node);
+        let is_due =
+            |process: &mut Process| process.program.machine().next_deadline().is_some_and(|at| at <= now.instant);
+        if !is_due(process) {
+            return;
+        }
+        process.program.machine().handle(now, Input::Tick);
+        // A tick can make the next one due at the same instant, which then needs a step of its own.
+        process.tick_at.take_if(|planned| *planned <= now.instant);
+        process.urgent_ticks = if is_due(process) { process.urgent_ticks + 1 } else { 0 };
+        let has_rested = process.urgent_ticks < URGENT_TICKS_MAX;
+        assert!(has_rested, "[busy loop] {} has a deadline that its ticks do not end", self.name(node));
     }
 
     /// Carries out all outputs, checks the invariants, and schedules the next step.
