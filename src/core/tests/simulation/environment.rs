@@ -18,7 +18,7 @@ use super::support::storage::Storage;
 use super::world::World;
 
 /// How long the log writer waits before it tries a full disk again, as in `disk::log_writer`.
-pub(crate) const FULL_RETRY: Us = ms(500);
+const FULL_RETRY: Us = ms(500);
 
 impl Environment for World {
     type Node = usize;

@@ -8,7 +8,7 @@ use super::plan::sid;
 use super::schedule::{Event, FaultEnd, Us, ms};
 use super::world::World;
 
-/// The longest time between two heartbeats.
+/// The longest time between two heartbeats of a zkd leader. Apache sends two in a tick.
 const HEARTBEAT_MAX: Us = ms(250);
 /// How long a leader may keep its role after it has named its successor.
 const HAND_OVER_MAX: Us = ms(2000);
@@ -31,7 +31,9 @@ impl World {
         let learns_directly = |node: &usize| *node != leader && statuses[*node].leader == Some(sid(leader));
         let learners: Vec<_> = (0..self.servers.len()).filter(learns_directly).collect();
         let round_trip = self.plan.distance.longest_round_trip() + 4 * self.plan.latency;
-        let margin = 2 * HEARTBEAT_MAX + round_trip + RETRANSMISSION_MAX;
+        let heartbeat =
+            if self.is_apache(leader) { HEARTBEAT_MAX.max(ms(self.plan.tick_ms) / 2) } else { HEARTBEAT_MAX };
+        let margin = 2 * heartbeat + round_trip + RETRANSMISSION_MAX;
         let longest = (ms(self.plan.tick_ms) * u64::from(self.plan.timing.sync_limit)).saturating_sub(margin);
         // An oracle may let either side go on alone.
         if learners.is_empty() || longest == 0 || self.plan.has_oracle || self.plan.slows_down {

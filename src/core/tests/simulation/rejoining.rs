@@ -9,7 +9,6 @@ use zkd_core::replication::peer::{Input, Mode};
 use zkd_core::replication::zab::{Membership, PeerState};
 use zkd_core::wire::ids::{Epoch, Sid};
 
-use super::environment::FULL_RETRY;
 use super::network::ConnectionKind;
 use super::plan::sid;
 use super::schedule::{Us, ms};
@@ -37,7 +36,7 @@ pub(crate) struct Rejoining {
     dialled_at: BTreeMap<usize, Us>,
     /// The members that have met an old connection of their own at a leader. They may avoid it even in its next epoch.
     delayed: BTreeSet<usize>,
-    /// The servers whose last write has found the disk full.
+    /// The servers whose last write has found the disk full. Their time begins with the first election after they have space.
     short_of_space: BTreeSet<usize>,
 }
 
@@ -65,14 +64,17 @@ impl World {
     /// Looks at an input that a server is about to handle.
     pub(crate) fn note_witness(&mut self, node: usize, input: &Input) {
         match input {
-            Input::DiskFull { is_full: true } => _ = self.rejoining.short_of_space.insert(node),
+            Input::DiskFull { is_full: true } => {
+                self.rejoining.short_of_space.insert(node);
+                self.rejoining.joiners.remove(&node);
+            }
             Input::DiskFull { is_full: false } => _ = self.rejoining.short_of_space.remove(&node),
             _ => {}
         }
         let Input::Notified(from, notification, _) = input else { return };
         let Some((epoch, leader)) = self.invariants.leaders.newest() else { return };
         let names_leader = notification.state != PeerState::Looking && notification.vote.leader == sid(leader).0;
-        if self.phase != Phase::Calm || self.is_apache(node) {
+        if self.phase != Phase::Calm || self.is_apache(node) || self.rejoining.short_of_space.contains(&node) {
             return;
         }
         if !names_leader {
@@ -141,14 +143,7 @@ impl World {
         let plan = &self.plan;
         let round_trip = plan.distance.longest_round_trip() + 4 * plan.latency;
         let round_trips = CONNECTIONS * (ROUND_TRIPS_PER_CONNECTION + plan.distance.handshake_round_trips);
-        // It learns that there is space again only at its next try.
-        let retry = if self.rejoining.short_of_space.contains(&node) { FULL_RETRY } else { 0 };
-        round_trips * round_trip
-            + retry
-            + FLUSHES * plan.flush
-            + TRANSFER
-            + self.configured_waits(node)
-            + self.aftermath(node)
+        round_trips * round_trip + FLUSHES * plan.flush + TRANSFER + self.configured_waits(node) + self.aftermath(node)
     }
 
     /// The time for which settings make a member wait, although the leader works.
@@ -156,6 +151,10 @@ impl World {
         let timing = self.plan.timing;
         // An empty server does not believe an empty leader at once (E8).
         let mut time = timing.election.bootstrap_wait.map_or(0, |wait| ms(wait.0));
+        if self.plan.begins_standalone && node == 0 {
+            // The new voters may have begun without its data. It passes such a leader over once (L2).
+            time += self.avoid_time();
+        }
         let known = self.invariants.role_status[node].membership.as_ref().map(Membership::committed);
         let mut configurations = known.into_iter().chain([&self.invariants.members.in_force]);
         if configurations.any(|members| members.is_observer(sid(node))) {
@@ -167,6 +166,11 @@ impl World {
             }
         }
         time
+    }
+
+    /// For how long a member passes a leader over (E6).
+    fn avoid_time(&self) -> Us {
+        ms(self.plan.tick_ms).max(5 * ms(self.plan.timing.election.finalize_wait.0))
     }
 
     /// Whether the leader has not noticed yet that an earlier connection of this member has ended.
@@ -187,8 +191,7 @@ impl World {
         let duplicate = tick.max(ms(1000)).max(ms(plan.peer_timeout_ms)) + tick;
         // One attempt to join can fail, and then the member avoids that leader for a while (E6).
         let attempt = tick * u64::from(plan.timing.init_limit.max(plan.timing.connect_limit));
-        let avoids = tick.max(5 * ms(plan.timing.election.finalize_wait.0));
-        let failed_attempt = attempt + avoids * 3 / 2;
+        let failed_attempt = attempt + self.avoid_time() * 3 / 2;
         if self.invariants.role_status[node].epoch > 0 {
             // It still serves in an earlier epoch, at most until its leader or its quorum has been silent for `syncLimit`.
             return tick * u64::from(plan.timing.sync_limit + 1) + duplicate + failed_attempt;

@@ -141,6 +141,9 @@ impl World {
             configurations.push(self.invariants.members.in_force.clone());
             configurations.extend(survivors.iter().flat_map(|node| self.members_that_files_lack(*node)));
         }
+        if configurations.iter().any(|members| self.may_hide_writes(members, survivors)) {
+            return false;
+        }
         // Servers that have given way wait for the one with the data.
         let has_data = !self.plan.begins_standalone || survivors.contains(&0);
         // A server with the new lines may not know where the removed voters are, so none of those can lead it.
@@ -157,23 +160,21 @@ impl World {
                 configurations.retain(|members| !members.same_quorums(old));
             }
         }
-        // A voter that has forgotten its data cannot stand in for the ones that are down.
+        has_data && !survivors.is_empty() && configurations.iter().all(|members| self.is_quorum(members, votes))
+    }
+
+    /// A voter that has forgotten its data cannot stand in for the ones that are down, in any configuration that a survivor has
+    /// recorded (L1).
+    fn may_hide_writes(&self, members: &Ensemble, survivors: &BTreeSet<usize>) -> bool {
+        let votes = |sid| survivors.contains(&node_of(sid)) && self.can_vote(node_of(sid));
         let has_joined = |node: usize| {
             read_epoch(&self.servers[node].disk.copy(), EpochFile::Current).is_ok_and(|epoch| epoch > Some(0))
         };
         let may_look_emptied =
             |node| self.may_assume_data() && !has_joined(node) && survivors.iter().any(|other| has_joined(*other));
         let has_forgotten = |sid| self.recovering == Some(node_of(sid)) || may_look_emptied(node_of(sid));
-        let may_hide_writes = |members: &Ensemble| {
-            let is_one_forgetful = members.voters().any(|sid| votes(sid) && has_forgotten(sid));
-            is_one_forgetful
-                && !members.voters().all(votes)
-                && members.is_quorum(|sid| !votes(sid) || has_forgotten(sid))
-        };
-        if configurations.iter().any(may_hide_writes) {
-            return false;
-        }
-        has_data && !survivors.is_empty() && configurations.iter().all(|members| self.is_quorum(members, votes))
+        let is_one_forgetful = members.voters().any(|sid| votes(sid) && has_forgotten(sid));
+        is_one_forgetful && !members.voters().all(votes) && members.is_quorum(|sid| !votes(sid) || has_forgotten(sid))
     }
 
     /// Files that were set back look edited. If the voters in them may lack a write, the server needs one that they name, and that

@@ -154,6 +154,15 @@ impl World {
         self.wrong_tree.has_operator_accepted = true;
         self.wrong_tree.misreported_since = None;
         let leader = self.invariants.leaders.newest().map(|(_, leader)| leader);
+        if let Some(leader) = leader
+            && !(0..self.servers.len()).any(|node| self.reports_suspicion(node))
+        {
+            // Its tree has spread by snapshots, and still contradicts the digests that it computes for its txns.
+            self.trace(|world| format!("the operator restarts {}", world.name(leader)));
+            self.die(leader, Death::Kill);
+            self.phase_since = self.now;
+            return;
+        }
         for node in 0..self.servers.len() {
             let may_have_master = node >= self.plan.voters && self.plan.observer_masters;
             // With `forceSnapshotSync`, the next leader would send its suspect tree to the restarted one.
@@ -165,6 +174,13 @@ impl World {
                 self.accept_tree_of(node, &consent.expect("a disk that works").step_for(&suspicion.loss()));
             }
         }
+    }
+
+    fn reports_suspicion(&self, node: usize) -> bool {
+        self.servers[node]
+            .process
+            .as_ref()
+            .is_some_and(|process| process.program.zkd().is_some_and(|peer| peer.suspicion().is_some()))
     }
 
     fn accept_tree_of(&mut self, node: usize, refusal: &str) {
