@@ -22,6 +22,8 @@ pub(super) enum AfterRole {
     Pause(Millis),
     /// An election in which a leader is passed over for a time.
     Avoid { leader: Sid, duration: Millis },
+    /// An election in which this server is no candidate for a time.
+    Withdraw(Millis),
     /// The next role without an election.
     HandOver(HandOver),
 }
@@ -54,6 +56,12 @@ impl Leave {
     /// Leaves, and stays out of elections for a while.
     pub(super) fn for_a_while(reason: &str, pause: Millis) -> Self {
         Self { reason: reason.to_owned(), next: AfterRole::Pause(pause) }
+    }
+
+    /// Steps down for a voter with a newer history. Nearer servers could elect this one again before that voter's vote arrives.
+    pub(super) fn for_newer_data(voter: Sid, withdraw_for: Millis) -> Self {
+        let reason = format!("server {} has newer data than this server", voter.0);
+        Self { reason, next: AfterRole::Withdraw(withdraw_for) }
     }
 
     /// Leaves a leader that this server cannot join. The next election would have the same result, so it passes that one over.

@@ -70,7 +70,7 @@ impl NoService {
         self.refusal = match next {
             AfterRole::Avoid { leader, .. } => Some(format!("it does not follow server {}: {reason}", leader.0)),
             AfterRole::Pause(_) => Some(reason.to_owned()),
-            AfterRole::Election | AfterRole::Without(_) | AfterRole::HandOver(_) => None,
+            AfterRole::Election | AfterRole::Without(_) | AfterRole::Withdraw(_) | AfterRole::HandOver(_) => None,
         };
     }
 

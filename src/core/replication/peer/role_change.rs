@@ -37,6 +37,7 @@ impl QuorumPeer {
                 AfterRole::Without(leader) => election.unreachable(leader),
                 AfterRole::Pause(pause) => not_before += pause,
                 AfterRole::Avoid { leader, duration } => election.avoid(leader, now.instant + duration),
+                AfterRole::Withdraw(duration) => election.avoid(self.state.me(), now.instant + duration),
                 AfterRole::HandOver(named) => hand_over = Some(named),
             }
         }

@@ -44,7 +44,9 @@ impl Dialling {
     /// Chooses the candidates. The first attempt needs a call of [`Dialling::dial`].
     pub(super) fn begin(peer: &mut PeerState, now: Now, leader: Sid) -> Self {
         let has_later_epoch = std::mem::take(&mut peer.has_later_epoch);
-        let wants_master = peer.quorum().observer_master_port.is_some() && peer.observes() && !has_later_epoch;
+        // If another member lists this observer as a voter, the leader may wait for its history before any master serves (L1).
+        let needs_leader = has_later_epoch || peer.membership().is_electable(peer.me());
+        let wants_master = peer.quorum().observer_master_port.is_some() && peer.observes() && !needs_leader;
         // Any follower may be an observer master. If the leader is the only voter, there is none, and observers learn from the
         // leader.
         let mut masters = Vec::new();

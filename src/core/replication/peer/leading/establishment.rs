@@ -249,7 +249,7 @@ impl Leader {
 
     /// The writes for which this leader waits although a quorum has accepted its epoch (rules L1 and L2).
     pub(super) fn missing_writes(&self, peer: &PeerState) -> Option<MissingWrites> {
-        let LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Comparing { compared }, .. }) =
+        let LeaderPhase::Establishment(Establishment { own, step: EstablishmentStep::Comparing { compared }, .. }) =
             &self.phase
         else {
             return None;
@@ -257,7 +257,13 @@ impl Leader {
         if !peer.quorums().is_quorum(|sid| compared.contains_key(&sid)) {
             return None;
         }
-        peer.missing_writes(compared)
+        // An observer may not know yet that a reconfiguration makes it a voter. It has no vote, but its history hides no write.
+        let observers = self.learners.values().filter(|learner| learner.is_observer());
+        let histories = observers.filter_map(|observer| Some((observer.sid?, observer.came_with?)));
+        let mut present: BTreeMap<_, _> =
+            histories.filter(|(_, history)| history.is_valid() && history <= own).collect();
+        present.extend(compared);
+        peer.missing_writes(&present)
     }
 
     /// Explains [`Self::missing_writes`] to the operator.

@@ -36,7 +36,7 @@ impl Leader {
                 return Ok(());
             }
             if last > peer.log.last && self.missing_writes(peer).is_some() {
-                return Err(Leave::because(format!("server {member} has newer data than this server")));
+                return Err(Leave::for_newer_data(follower, peer.avoid_time()));
             }
         }
         error!(
@@ -77,8 +77,8 @@ impl Leader {
         if let LeaderPhase::Broadcast(_) = self.phase {
             return Ok(());
         }
-        if let Some(Sid(id)) = self.better_candidate(peer) {
-            return Err(Leave::because(format!("server {id} has newer data than this server")));
+        if let Some(voter) = self.better_candidate(peer) {
+            return Err(Leave::for_newer_data(voter, peer.avoid_time()));
         }
         if let Some(Sid(id)) = self.voter_that_needs_a_new_epoch(peer) {
             return Err(Leave::because(format!("server {id} has accepted this epoch before, and needs a higher one")));

@@ -32,7 +32,7 @@ pub(super) struct Decision {
     /// Whether the last leader has named this one. After a reconfiguration Apache servers close all election connections, so
     /// the end of one means that the server is gone only if it is a successor with heartbeats.
     is_handed_over: bool,
-    /// A voter that has said that it leads, with a later epoch than this leader's.
+    /// The leader that a voter has reported, if its epoch is later than this leader's.
     pub(super) later_leader: Option<Sid>,
     pub(super) pre_votes: PreVotes,
     /// The last vote of each server that was answered, and when.
@@ -94,11 +94,12 @@ impl Decision {
     }
 
     /// Notes it if a notification from a voter shows that the ensemble has gone on without this leader.
-    pub(super) fn note_later_leader(&mut self, from: Sid, heard: &Notification) {
-        let is_other_leader = heard.state == PeerState::Leading && from.0 != self.vote.leader;
+    pub(super) fn note_later_leader(&mut self, heard: &Notification) {
+        let has_decided = matches!(heard.state, PeerState::Leading | PeerState::Following);
+        let has_other_leader = has_decided && heard.vote.leader != self.vote.leader;
         // The notifications of a leader that has handed over may still be on their way.
-        if is_other_leader && heard.vote.epoch > self.vote.epoch && !self.is_handed_over {
-            self.later_leader = Some(from);
+        if has_other_leader && heard.vote.epoch > self.vote.epoch && !self.is_handed_over {
+            self.later_leader = Some(Sid(heard.vote.leader));
         }
     }
 

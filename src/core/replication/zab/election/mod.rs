@@ -144,7 +144,7 @@ impl Election {
         self.phase = Phase::Paused { has_followed };
     }
 
-    /// This server could not join `leader`. It passes that server over until `until`, or until it has reconnected (E6).
+    /// Passes `leader` over until `until`, or until it has reconnected (E6). That may be this server itself.
     pub fn avoid(&mut self, leader: Sid, until: Instant) {
         self.context.avoided.insert(leader, until);
     }
@@ -216,7 +216,7 @@ impl Election {
             Phase::Looking(search) => search.receive(now, from, heard, self.context.config),
             Phase::Decided(decision) => {
                 if membership.is_voter(from) {
-                    decision.note_later_leader(from, heard);
+                    decision.note_later_leader(heard);
                     decision.pre_votes.note(now.instant, from, heard, decision.vote);
                 }
                 if decision.receive(now, from, heard, self.context.config) {
@@ -290,7 +290,7 @@ impl Election {
         }
     }
 
-    /// A voter that leads in a later epoch than that of the server that this one has settled on (E7).
+    /// A server that leads in a later epoch than that of the server that this one has settled on (E7).
     #[must_use]
     pub const fn later_leader(&self) -> Option<Sid> {
         match &self.phase {
