@@ -7,6 +7,9 @@ use std::time::{Duration, Instant};
 const FLUSHES: usize = 8;
 /// A batch of up to this size takes no noticeable time for its bytes.
 const SMALL_BYTES: usize = 64 << 10;
+/// A larger batch is small too if its bytes explain at most this fraction of its time, at `BYTES_PER_SECOND_MIN`. Clients that share
+/// their flushes may never make a smaller one, and a disk that has become slower would keep its old estimate.
+const SMALL_TIME_DIVISOR: u32 = 4;
 /// If a disk answers sooner than this, its flushes vary because it is busy, and more writes in flight would only queue.
 const UNEVEN_MIN: Duration = Duration::from_millis(8);
 /// A busy disk delays many small flushes too, so this many in a row must be slow.
@@ -40,7 +43,7 @@ impl FlushLatency {
             self.recent.pop_front();
         }
         self.recent.push_back((bytes, took));
-        if bytes <= SMALL_BYTES {
+        if bytes <= SMALL_BYTES || transfer_time_max(bytes) <= took / SMALL_TIME_DIVISOR {
             self.small.push_front(took);
             self.small.truncate(SMALL_FLUSHES);
         }
@@ -63,8 +66,12 @@ impl FlushLatency {
         let slow = self.recent.iter().rev().take_while(|(_, took)| *took >= VERY_SLOW);
         let (flushes, bytes, took) =
             slow.fold((0, 0, Duration::ZERO), |sum, (bytes, took)| (sum.0 + 1, sum.1 + bytes, sum.2 + *took));
-        flushes >= 2 && took >= flushes * VERY_SLOW + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND_MIN)
+        flushes >= 2 && took >= flushes * VERY_SLOW + transfer_time_max(bytes)
     }
+}
+
+fn transfer_time_max(bytes: usize) -> Duration {
+    Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND_MIN)
 }
 
 /// Lets clients that wait for their responses share one flush.
@@ -149,6 +156,13 @@ mod tests {
             1,
             "a shared disk after a stall"
         );
+    }
+
+    #[test]
+    fn shared_flushes_of_small_writes_show_that_a_disk_has_become_slower() {
+        let after_quick_disk = |flush| latency_ms([(1, 2)].into_iter().chain([flush; SMALL_FLUSHES]));
+        assert_eq!(after_quick_disk((70, 10)), 10);
+        assert_eq!(after_quick_disk((1280, 64)), 2, "the bytes may explain these");
     }
 
     /// The mean time of a write, µs, on a disk whose flushes take 10 ms. With `is_closed`, each of 64 clients writes 1 ms after its
