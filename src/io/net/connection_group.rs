@@ -20,6 +20,7 @@ use tokio::task::unconstrained;
 use zkd_core::database::pipeline::WriteRequest;
 
 use super::ClientEventSink;
+use super::wake_batch::deferrable;
 use super::word_thread::WordThread;
 
 /// The client connections of one thread. A *round* is one poll of the task that runs them.
@@ -63,7 +64,9 @@ impl ConnectionGroup {
         mut begin: impl FnMut(A) -> Option<C>,
     ) {
         let mut connections = FuturesUnordered::new();
-        let round = |cx: &mut Context<'_>| {
+        let waker = poll_fn(|cx| Poll::Ready(deferrable(cx.waker()))).await;
+        let round = |_: &mut Context<'_>| {
+            let cx = &mut Context::from_waker(&waker);
             self.polls_left.store(POLLS_MAX, Relaxed);
             *self.round_end.lock() = Instant::now() + ROUND_MAX;
             self.wake_handshakes();

@@ -22,6 +22,7 @@ mod quorum;
 mod quorum_sasl;
 mod rebalance;
 mod throttle;
+mod wake_batch;
 mod word_thread;
 
 use std::sync::Arc;
@@ -40,6 +41,7 @@ pub use quorum::{LearnerListeners, QuorumPort, QuorumPortConfig, bytes_from_lead
 pub use quorum_sasl::{QuorumLoginConfig, QuorumSasl, ShownLogin};
 pub use rebalance::Comebacks;
 pub use throttle::Throttles;
+pub use wake_batch::wake_together;
 use zkd_core::config::Reloadable;
 use zkd_core::database::auth::SettingsHealth;
 use zkd_core::database::pipeline::{

@@ -21,7 +21,7 @@ use zkd_core::metrics::BasicSummary;
 use zkd_core::replication::peer::{Input, Mode, QuorumPeer, StateMachine};
 use zkd_core::time::{self, Millis, Now, earliest};
 use zkd_core::wire::ids::Zxid;
-use zkd_io::net::{Clock, FlowPermit};
+use zkd_io::net::{Clock, FlowPermit, wake_together};
 
 use self::output_executor::OutputExecutor;
 use self::ticker::Ticker;
@@ -95,7 +95,7 @@ impl EventLoop {
         let mut sessionless_check_at = time::Instant::ORIGIN;
         loop {
             self.carry_out();
-            self.peer.wake_clients();
+            wake_together(|| self.peer.wake_clients());
             self.run_work_that_awaits_files(&mut file_queries);
             if !self.executor.is_log_behind(self.peer.sync_backlog_bytes()) {
                 permits.clear();
