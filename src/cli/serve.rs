@@ -66,7 +66,7 @@ fn configure(args: &ServeArgs, kind: &ProcessKind) -> anyhow::Result<(Config, Co
         (file, []) => file.clone(),
         (None, [file]) => Some(file.into()),
         (None, positional) => {
-            // Without a file, Apache uses a tick of 3 s and does not limit connections per address (CF-02).
+            // Without a file, Apache uses a tick of 3 s and does not limit connections per address.
             overrides.push(("tickTime".to_owned(), "3000".to_owned()));
             overrides.push(("maxClientCnxns".to_owned(), "0".to_owned()));
             let keys = ["clientPort", "dataDir", "tickTime", "maxClientCnxns"];

@@ -1,6 +1,6 @@
 //! Checks paths before they are sent, with the messages of Apache's client.
 
-/// Why a path cannot name a znode (CL-30). The messages are those of Apache's client.
+/// Why a path cannot name a znode (semantics.md 1.6). The messages are those of Apache's client.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidPath {
     /// There is no path.

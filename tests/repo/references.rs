@@ -1,5 +1,5 @@
-//! Checks that references in code and documents are valid: to files, headings, sections of pages about the protocols
-//! ("zab.md 4.1"), and rows of docs/internals/protocol/features.md ("CL-56").
+//! Checks that references in code and documents are valid: to files, headings, and sections of pages about the
+//! protocols ("zab.md 4.1").
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -46,19 +46,6 @@ fn sections(mut text: &str) -> Vec<&str> {
     }
 }
 
-/// Finds feature codes: two capital letters, a hyphen and two digits, as a separate word.
-fn codes(text: &str) -> impl Iterator<Item = &str> {
-    let is_word = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
-    text.match_indices('-').filter_map(move |(at, _)| {
-        let (from, to) = (at.checked_sub(2)?, at + 3);
-        let code = text.get(from..to)?;
-        let bytes = code.as_bytes();
-        let is_code = bytes[..2].iter().all(u8::is_ascii_uppercase) && bytes[3..].iter().all(u8::is_ascii_digit);
-        let before = from.checked_sub(1).and_then(|before| text.as_bytes().get(before));
-        (is_code && !is_word(before) && !is_word(text.as_bytes().get(to))).then_some(code)
-    })
-}
-
 #[test]
 fn references_to_sections_of_protocol_pages_are_valid() {
     let pages = fs::read_dir(root().join(PROTOCOL)).unwrap().map(|entry| entry.unwrap().file_name());
@@ -76,20 +63,6 @@ fn references_to_sections_of_protocol_pages_are_valid() {
             let lost = found.filter(|section| !numbers.contains(section));
             complaints.extend(lost.map(|section| format!("{}: {page} {section}", path.display())));
         }
-    }
-    complain(LEAD_NOWHERE, &complaints);
-}
-
-#[test]
-fn feature_codes_are_in_the_feature_list() {
-    let features = protocol_page("features.md");
-    let rows: BTreeSet<_> = features.lines().filter_map(|line| line.strip_prefix("| ")?.get(..5)).collect();
-    let groups: BTreeSet<_> = rows.iter().filter(|row| codes(row).next().is_some()).map(|row| &row[..2]).collect();
-    assert!(groups.len() > 10, "{groups:?}");
-    let mut complaints = Vec::new();
-    for Text { path, text } in texts() {
-        let lost = codes(&text).filter(|code| groups.contains(&code[..2]) && !rows.contains(code));
-        complaints.extend(lost.map(|code| format!("{}: {code}", path.display())));
     }
     complain(LEAD_NOWHERE, &complaints);
 }

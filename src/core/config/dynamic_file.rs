@@ -1,4 +1,4 @@
-//! The files that a server writes after a reconfiguration (storage.md 9, EN-25, EN-26): the dynamic file with the members, and the
+//! The files that a server writes after a reconfiguration (storage.md 9): the dynamic file with the members, and the
 //! configuration file, in which `dynamicConfigFile` replaces the `server.N` entries.
 
 use super::{ConfigError, DynamicConfig, ServerSpec, is_toml, properties, tomlfile};

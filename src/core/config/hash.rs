@@ -1,4 +1,4 @@
-//! The hash algorithm for ids of the scheme `digest`: `zookeeper.DigestAuthenticationProvider.digestAlg` (CF-74).
+//! The hash algorithm for ids of the scheme `digest`: `zookeeper.DigestAuthenticationProvider.digestAlg`.
 
 use super::values::{ValueResult, ValueText, choice};
 

@@ -25,7 +25,7 @@ impl Config {
     /// `myid`. `file` names the configuration in errors.
     ///
     /// # Errors
-    /// A member of an ensemble has no id (EN-02), or the client port in its `server.N` entry differs from `clientPort` (CF-05).
+    /// A member of an ensemble has no id, or the client port in its `server.N` entry differs from `clientPort`.
     pub fn set_my_id(&mut self, file: &str, my_id: Option<i64>) -> Result<(), ConfigError> {
         let refuse = |reason: String| Err(ConfigError::Combination { file: file.to_owned(), reason });
         let Some(id) = my_id else {

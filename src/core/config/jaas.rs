@@ -1,5 +1,4 @@
-//! Parses the JAAS configuration that `java.security.auth.login.config` names. Each section lists login modules and their options
-//! (CF-76).
+//! Parses the JAAS configuration that `java.security.auth.login.config` names. Each section lists login modules and their options.
 //!
 //! ```text
 //! Server {

@@ -1,4 +1,4 @@
-//! Settings for Kerberos, and the options of `Krb5LoginModule` in the JAAS file (CF-76, CF-77).
+//! Settings for Kerberos, and the options of `Krb5LoginModule` in the JAAS file.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -147,7 +147,7 @@ impl fmt::Display for SettingSource {
     }
 }
 
-/// Why a configuration is rejected. The server exits with status 2 (CF-01).
+/// Why a configuration is rejected. The server exits with status 2 (ops-surface.md 5).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// An invalid value.

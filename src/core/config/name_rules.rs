@@ -1,4 +1,4 @@
-//! `security.auth_to_local`: rules that turn the name of a Kerberos principal into the name of a user (AC-21).
+//! `security.auth_to_local`: rules that turn the name of a Kerberos principal into the name of a user.
 //!
 //! ```text
 //! RULE:[2:$1@$0](zk.*@EXAMPLE\.COM)s/@.*//     zk1/host.example.com@EXAMPLE.COM ─► zk1@EXAMPLE.COM ─► zk1

@@ -29,7 +29,7 @@ fn trimmed_value<'a>(key: &str, value: &'a str) -> &'a str {
     value.trim_matches(|c: char| c <= ' ' || !is_free_text && c.is_whitespace())
 }
 
-/// Parses a properties file that is not a server's configuration, into keys and values (TO-10).
+/// Parses a properties file that is not a server's configuration, into keys and values.
 ///
 /// # Errors
 /// The first syntax error.

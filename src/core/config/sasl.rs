@@ -1,4 +1,4 @@
-//! SASL settings, and the credentials from the JAAS configuration (CF-22, CF-71, CF-73, CF-75, CF-76).
+//! SASL settings, and the credentials from the JAAS configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -205,7 +205,7 @@ impl Config {
         )
     }
 
-    /// A client must authenticate with one of these schemes before it may do anything else (AC-15, AC-16).
+    /// A client must authenticate with one of these schemes before it may do anything else (client-protocol.md 9.3).
     #[must_use]
     pub fn enforced_schemes(&self) -> Vec<String> {
         match (self.sasl.required, self.enforce_auth) {
@@ -215,7 +215,7 @@ impl Config {
         }
     }
 
-    /// Whether clients can authenticate with a scheme, and ACLs with it take effect (SC-07).
+    /// Whether clients can authenticate with a scheme, and ACLs with it take effect (semantics.md 3).
     #[must_use]
     pub fn has_provider(&self, scheme: &str) -> bool {
         match scheme {

@@ -1,4 +1,4 @@
-//! The subject of a certificate in Java's notation, which is its id in the scheme `x509` (AC-09), and the notations that people copy:
+//! The subject of a certificate in Java's notation, which is its id in the scheme `x509`, and the notations that people copy:
 //!
 //! ```text
 //! CN=kafka,O=Acme\, Inc.                  Java

@@ -1,7 +1,7 @@
 //! The table of settings: one row for each key. Parsing, defaults, reloads, `zkd config`, the comparison of members, the help and
 //! docs/reference/configuration.md are derived from it. `row.rs` explains the parts of a row, and `values.rs` has most of the parsers.
 //!
-//! The defaults are Apache's (features.md, group CF).
+//! The defaults are Apache's.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -354,7 +354,7 @@ settings! {
         error_code: LimitErrorCode = key("limitErrorCode", "BadArguments", memory::error_code).zkd().shared().must_match(Value);
     }
 
-    /// Limits on new connections and on requests (features.md, CF-53 to CF-59).
+    /// Limits on new connections and on requests.
     struct ThrottleConfig {
         in "throttling"
         /// Maximum number of outstanding requests. At the limit, requests [wait](../operator-guide/overload.md#waiting). 0 means unlimited.
@@ -413,7 +413,7 @@ settings! {
             .zkd().protection(SessionSecret).secret().must_match(Fingerprint(comparison::session_secrets));
     }
 
-    /// SASL settings, and the credentials from the JAAS configuration (CF-22, CF-71, CF-73, CF-75, CF-76).
+    /// SASL settings, and the credentials from the JAAS configuration.
     struct SaslConfig {
         in "sasl"
         /// [Path or `file:` URL](kerberos-support.md#how-zkd-reads-keytabs-and-the-jaas-configuration) of the JAAS configuration.
@@ -457,7 +457,7 @@ settings! {
         accepted: Option<AcceptedLogins> = no_key();
     }
 
-    /// Settings for Kerberos (CF-76, CF-77).
+    /// Settings for Kerberos.
     struct KerberosConfig {
         in "sasl"
         /// Kerberos configuration file.
@@ -481,7 +481,7 @@ settings! {
         quorum_service: String = key("quorum.auth.kerberos.servicePrincipal", "zkquorum/localhost", kerberos::service).file_only();
     }
 
-    /// All TLS settings except those for metrics (CF-78).
+    /// All TLS settings except those for metrics.
     struct TlsConfig {
         in "tls"
         /// Port for TLS client connections, in addition to `clientPort` or instead of it.
@@ -565,7 +565,7 @@ settings! {
         key_file: Option<ConfiguredFile> = no_key();
     }
 
-    /// Settings of the admin server (CF-28, CF-29, CF-31, CF-32).
+    /// Settings of the admin server.
     struct AdminConfig {
         in "admin"
         /// Enables the HTTP admin server.
@@ -606,7 +606,7 @@ settings! {
         console: ConsoleAccess = key("admin.console", "read", admin::console).zkd();
     }
 
-    /// The HTTP server from which Prometheus reads metrics (CF-23).
+    /// The HTTP server from which Prometheus reads metrics.
     struct PrometheusConfig {
         in "metrics"
         /// Set it to `org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider` to serve `/metrics` on a port of its own too.

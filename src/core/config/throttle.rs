@@ -1,4 +1,4 @@
-//! The weights of new connections in the token bucket (features.md, CF-53 to CF-59).
+//! The weights of new connections in the token bucket.
 
 use super::ThrottleConfig;
 

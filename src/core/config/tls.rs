@@ -1,4 +1,4 @@
-//! TLS settings: `ssl.*` for clients, and `ssl.quorum.*` for other servers (CF-78).
+//! TLS settings: `ssl.*` for clients, and `ssl.quorum.*` for other servers.
 //!
 //! This module only parses the settings; `security::tls` reads the key stores and trust stores.
 
@@ -58,7 +58,7 @@ pub enum StoreType {
 }
 
 impl StoreType {
-    /// Infers the format from the file extension (SC-02).
+    /// Infers the format from the file extension (ops-surface.md 7).
     #[must_use]
     pub fn of_file(path: &std::path::Path) -> Option<Self> {
         match path.extension()?.to_str()? {
@@ -214,7 +214,7 @@ impl TlsSettings {
     }
 
     /// The enabled TLS versions. If only `protocol` is set, the client port accepts just that version, while connections between
-    /// servers also accept older ones, as in Apache (SC-04). If neither key is set, zkd accepts 1.3 and 1.2; Apache accepts only
+    /// servers also accept older ones, as in Apache. If neither key is set, zkd accepts 1.3 and 1.2; Apache accepts only
     /// 1.3 from clients (3.8: 1.2).
     #[must_use]
     pub fn versions(&self, older_too: bool) -> Vec<TlsVersion> {

@@ -92,7 +92,7 @@ impl PurgeSteps {
     }
 }
 
-/// Lists the files that are not needed to recover from any of the newest `keep` snapshots (ST-17). Snapshots that cannot be
+/// Lists the files that are not needed to recover from any of the newest `keep` snapshots. Snapshots that cannot be
 /// read do not count as kept ones.
 ///
 /// # Errors

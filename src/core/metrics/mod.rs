@@ -1,4 +1,4 @@
-//! The metrics of a server, with Apache's names (ME-08 … ME-11). All reports read the same values.
+//! The metrics of a server, with Apache's names (ops-surface.md 2). All reports read the same values.
 //!
 //! Only reports read them. A value on which the server acts has an owner elsewhere, such as [`crate::pulse::Pulse`].
 //!

@@ -1,4 +1,4 @@
-//! Metrics for each namespace, which is a child of the root with everything below it (NO-22; ops-surface.md 2).
+//! Metrics for each namespace, which is a child of the root with everything below it (ops-surface.md 2).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -46,7 +46,7 @@ impl Zxid {
         self.0 as u32
     }
 
-    /// The zxid of the next txn; `None` if the counter of this epoch is used up (EN-17).
+    /// The zxid of the next txn; `None` if the counter of this epoch is used up (zab.md 7).
     #[must_use]
     pub const fn next(self) -> Option<Self> {
         match self.counter().checked_add(1) {
@@ -122,7 +122,7 @@ impl Sid {
     }
 }
 
-/// The id of a session. Its top byte is the lowest byte of the id of the server that created the session (CL-08).
+/// The id of a session. Its top byte is the lowest byte of the id of the server that created the session.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub i64);
 
@@ -133,7 +133,7 @@ impl SessionId {
     /// The bits below the top byte, which the server chooses.
     const CHOSEN: i64 = (1 << 56) - 1;
 
-    /// The first id that a server uses after a start: its myid in the top byte, a time in bits 16 to 55 (CL-08).
+    /// The first id that a server uses after a start: its myid in the top byte, a time in bits 16 to 55.
     ///
     /// `random` shifts the time to an arbitrary origin. Apache's time has one as well: it is measured from boot. So even if the
     /// clock stands still or goes backwards between two starts, the ids of ended sessions are not reused. That matters because a

@@ -25,7 +25,7 @@ pub enum PathError {
     Character(char),
 }
 
-/// Checks the path of a znode that a client creates or changes (CL-30).
+/// Checks the path of a znode that a client creates or changes (semantics.md 1.6).
 ///
 /// # Errors
 /// The first rule that the path violates.

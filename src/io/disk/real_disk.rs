@@ -58,7 +58,7 @@ pub enum OpenError {
     /// Another process uses the directory.
     #[error("{0} is in use by another server process; stop it, or give this server a different directory")]
     Locked(PathBuf),
-    /// There are snapshots in the directory of the logs, or logs in that of the snapshots (ST-01).
+    /// There are snapshots in the directory of the logs, or logs in that of the snapshots (storage.md 1).
     #[error("{dir} has {name}, which belongs in {other}; move the files, or correct dataDir and dataLogDir")]
     MixedUp {
         /// The directory with the wrong file.

@@ -108,7 +108,7 @@ fn begin_own(
 type Served = Either<ConnectionIo, Pin<Box<dyn Future<Output = ()> + Send>>>;
 
 /// Performs the TLS handshake, if the client begins one, and serves the connection. The id of the client's certificate
-/// becomes an identity (SC-06). The connection is closed if the CA revokes that certificate.
+/// becomes an identity. The connection is closed if the CA revokes that certificate.
 async fn serve_with_tls(
     context: Arc<ClientContext>,
     group: Arc<ConnectionGroup>,

@@ -71,7 +71,7 @@ impl ClientPort {
     }
 
     /// Closes the client port at its old address and opens it at `address`, `host:port`. Established connections stay open
-    /// (EN-33).
+    /// (zab.md 11).
     pub fn change_address(&self, address: String) {
         self.address.send_replace(Some(address));
     }

@@ -1,4 +1,4 @@
-//! The table of open client connections, and the limits on them (TH-01, TH-02).
+//! The table of open client connections, and the limits on them (client-protocol.md 10).
 
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -282,7 +282,7 @@ impl Connections {
         all
     }
 
-    /// Closes the connections that have not asked for a session within `timeout_ms` (SE-09). Each connection is
+    /// Closes the connections that have not asked for a session within `timeout_ms` (client-protocol.md 3.6). Each connection is
     /// checked once, because one that has asked for a session never goes back to the state before.
     pub fn expire_sessionless(&self, timeout: Millis, now: Instant) {
         let overdue: Vec<_> = {

@@ -7,7 +7,7 @@ use std::{fs, io, thread};
 
 use parking_lot::Mutex;
 
-/// How often the files are checked for changes (SC-10).
+/// How often the files are checked for changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before unchanged files are tried again, as a multiple of the time that the failure took. Finding that a password is
 /// wrong can take seconds of CPU time.

@@ -50,7 +50,7 @@ pub(crate) async fn check_port_free(address: &str) -> io::Result<()> {
     Err(failure)
 }
 
-/// Listens for other servers (EN-10).
+/// Listens for other servers (election.md 1).
 ///
 /// # Errors
 /// The error of the last address. If the address is not one of this host's, the error says what to configure.

@@ -11,7 +11,7 @@ use super::journal::priority_prefix;
 use super::print::output_failure;
 use super::safe_text::SafeLines;
 
-/// The exit status for an invalid command line or configuration (CF-01).
+/// The exit status for an invalid command line or configuration (ops-surface.md 5).
 pub const INVOCATION_ERROR: u8 = 2;
 
 static LAST_ERROR: Mutex<Option<String>> = Mutex::new(None);

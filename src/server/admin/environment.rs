@@ -21,7 +21,7 @@ pub(super) fn fields(_: &ServerView) -> Fields {
 }
 
 /// Java's system properties: those about the machine and the user that zkd can determine, and the settings that Apache keeps
-/// there. Secrets are hidden (SC-16).
+/// there. Secrets are hidden.
 pub(super) fn system_properties(view: &ServerView) -> Fields {
     let same = |name: &str| {
         matches!(name, "java.io.tmpdir" | "os.name" | "os.arch" | "os.version") || name.starts_with("user.")

@@ -51,7 +51,7 @@ const WORDS: [(&[u8; 4], WordHandler); 19] = [
     (b"wchs", Whole(|view, _| watches::wchs(view))),
 ];
 
-/// The words that a server also answers while it does not serve clients (FL-02).
+/// The words that a server also answers while it does not serve clients (ops-surface.md 1.1).
 const ALWAYS: [&[u8; 4]; 5] = [b"ruok", b"info", b"isro", b"envi", b"gtmk"];
 
 /// The response to all other words while the server does not serve clients.
@@ -87,8 +87,8 @@ impl FourLetterCommands {
         Self { view: Arc::new(view) }
     }
 
-    /// Whether `4lw.commands.whitelist` has a word; `srvr` is always allowed (FL-01), and so is `info`, which reveals little
-    /// more. Clients of a read-only server use `isro` to find a better one (CF-27).
+    /// Whether `4lw.commands.whitelist` has a word; `srvr` is always allowed, and so is `info`, which reveals little
+    /// more. Clients of a read-only server use `isro` to find a better one (ops-surface.md 1.1).
     fn is_allowed(&self, word: &str) -> bool {
         let config = self.view.settings.get();
         ["srvr", "info"].contains(&word)

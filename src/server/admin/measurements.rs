@@ -175,7 +175,7 @@ fn gauges(view: &ServerView, report: &PeerCounters) -> Vec<Gauge> {
     rows.map(|(name, value)| (name, Some(value))).into()
 }
 
-/// The sums of limits and usage of all quotas in each namespace (NO-22).
+/// The sums of limits and usage of all quotas in each namespace (ops-surface.md 2).
 fn quotas(view: &ServerView) -> Vec<SetGauge> {
     let mut namespaces = BTreeMap::<String, [i64; 4]>::new();
     let database = view.database.read();

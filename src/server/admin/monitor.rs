@@ -28,7 +28,7 @@ pub(super) fn mntr(view: &ServerView, reader: &PathReader) -> String {
 }
 
 /// All metrics, without the prefix `zk_` of `mntr`. As in Apache, names and values are those of Prometheus if it is the metrics
-/// provider (ME-13).
+/// provider (ops-surface.md 2.1).
 pub(super) fn monitor(view: &ServerView, reader: &PathReader) -> Fields {
     let values = MeasuredValues::measure(view, reader);
     let mut fields = values.head.clone();

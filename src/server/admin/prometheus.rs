@@ -1,4 +1,4 @@
-//! Metrics in the text format of Prometheus's Java client 0.9, which Apache 3.9 has (ME-04): names without units, every number
+//! Metrics in the text format of Prometheus's Java client 0.9, which Apache 3.9 has: names without units, every number
 //! a double, NaN for quantiles without samples.
 
 use std::fmt::Write;
@@ -66,7 +66,7 @@ pub(super) fn scrape(view: &ServerView, reader: &PathReader, wanted: &[String]) 
     out
 }
 
-/// The same samples for `mntr` and the admin server (ME-13).
+/// The same samples for `mntr` and the admin server (ops-surface.md 2.1).
 pub(super) fn samples(view: &ServerView, values: &MeasuredValues) -> Fields {
     let mut fields = Fields::new();
     for MetricFamily { name, samples, .. } in families(view, values) {
@@ -148,7 +148,7 @@ fn samples_of<const N: usize>(values: &Summary, fractions: [f64; N]) -> Vec<Prom
     samples
 }
 
-/// The metrics of `exportJvmInfo` that do not need a JVM (ME-07).
+/// The metrics of `exportJvmInfo` that do not need a JVM.
 fn process(view: &ServerView) -> Vec<MetricFamily> {
     let family = |name, kind, help, value| MetricFamily { help, ..MetricFamily::single(name, kind, value) };
     let now = view.clock.now();

@@ -65,7 +65,7 @@ pub enum ServerError {
 }
 
 impl ServerError {
-    /// The process exits with this code (CF-01).
+    /// The process exits with this code (ops-surface.md 5).
     #[must_use]
     pub const fn exit_code(&self) -> u8 {
         match self {

@@ -1,5 +1,5 @@
 //! Parses command-line options as `DefaultParser` of Apache Commons CLI does, with the same error messages. Apache's shell and
-//! its offline tools both use that parser (TO-13 to TO-24).
+//! its offline tools both use that parser.
 //!
 //! Options may appear anywhere. `-sw` is two options, and `-v3` and `-v=3` are one option with its argument. A long name takes one
 //! or two dashes and may be abbreviated. `--` ends the options; any other unknown word that starts with a dash is an error.

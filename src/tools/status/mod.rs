@@ -1,4 +1,4 @@
-//! `zkd status`: the state of an ensemble, or the mode of one server, like `zkServer.sh status` (TO-03).
+//! `zkd status`: the state of an ensemble, or the mode of one server, like `zkServer.sh status`.
 
 mod ensemble;
 

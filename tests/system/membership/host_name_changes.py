@@ -96,7 +96,7 @@ class TwoAddressMember(Member):
         for other in members:
             self.server.extra["server.%d" % other.number] = "[%s]:%d:%d|%s:%d:%d" % (
                 UNREACHABLE, *other.ports, self.host, *other.ports)
-        # Apache reads this from a system property alone, not from zoo.cfg (EN-36).
+        # Apache reads this from a system property alone, not from zoo.cfg (election.md 2.1).
         self.server.extra["zookeeper.multiAddress.enabled"] = "true"
 
 

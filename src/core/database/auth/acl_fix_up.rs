@@ -29,7 +29,7 @@ impl From<AclRefusal> for ErrorCode {
 }
 
 impl AuthConfig {
-    /// Returns the ACL to store for one that a client has sent (AC-03). Duplicates are dropped, and `auth` entries are
+    /// Returns the ACL to store for one that a client has sent. Duplicates are dropped, and `auth` entries are
     /// replaced by the connection's own identities.
     ///
     /// # Errors

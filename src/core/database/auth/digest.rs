@@ -1,4 +1,4 @@
-//! The ACL scheme `digest`: an id is `user:base64(hash(user:password))` (AC-06).
+//! The ACL scheme `digest`: an id is `user:base64(hash(user:password))` (semantics.md 3).
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

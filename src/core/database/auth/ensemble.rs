@@ -1,4 +1,4 @@
-//! The auth scheme `ensemble` (AC-14). It identifies the ensemble that a client wants, not the client. If a server has moved to
+//! The auth scheme `ensemble`. It identifies the ensemble that a client wants, not the client. If a server has moved to
 //! another ensemble, clients of the old one are disconnected, and try another server.
 
 use crate::wire::proto::Auth;

@@ -139,7 +139,7 @@ impl AuthConfig {
         users.filter(|user| !user.trim().is_empty()).collect::<Vec<_>>().join(",")
     }
 
-    /// The identities that an auth packet proves; `None` if it fails (CL-16). `known` are those that the connection has
+    /// The identities that an auth packet proves; `None` if it fails. `known` are those that the connection has
     /// already.
     #[must_use]
     pub fn authenticate(
@@ -174,7 +174,7 @@ impl AuthConfig {
         if self.key_provider && key::accepts(tree, auth.auth?) { Some(vec![Identity::new(KEY, "")]) } else { None }
     }
 
-    /// The identities of a client that has presented a certificate with this id (AC-10).
+    /// The identities of a client that has presented a certificate with this id (semantics.md 3).
     #[must_use]
     pub fn certificate_identities(&self, id: &str) -> Vec<Identity> {
         if self.is_super_certificate(id) || self.matches_super_pattern(id) {
@@ -205,7 +205,7 @@ impl AuthConfig {
         self.ensemble.as_ref()?.intended_ensemble(auth)
     }
 
-    /// Answers a SASL token of a client (CL-17).
+    /// Answers a SASL token of a client (client-protocol.md 9.2).
     #[must_use]
     pub fn answer_sasl(&self, exchange: &mut LoginExchange, token: &[u8], context: LoginContext) -> SaslResponse {
         match self.sasl.answer(exchange, token, context) {
@@ -223,7 +223,7 @@ impl AuthConfig {
         }
     }
 
-    /// Whether a connection has authenticated with a scheme that is required (AC-15). If not, it may not send requests.
+    /// Whether a connection has authenticated with a scheme that is required. If not, it may not send requests.
     #[must_use]
     pub fn admits(&self, identities: &[Identity]) -> bool {
         self.enforced_schemes.is_empty()

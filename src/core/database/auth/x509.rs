@@ -1,4 +1,4 @@
-//! The ACL scheme `x509`: an id is a distinguished name in Java's notation (AC-09). It matches clients whose certificate has
+//! The ACL scheme `x509`: an id is a distinguished name in Java's notation. It matches clients whose certificate has
 //! that subject. Ids are compared character by character. With `ssl.clientIdentity`, alternative names are ids too:
 //! see [`crate::config::ClientIdentity`].
 

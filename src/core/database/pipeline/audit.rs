@@ -1,4 +1,4 @@
-//! The audit log: one line for each change that a client of this server requests, successful or not (AU-01 … AU-03).
+//! The audit log: one line for each change that a client of this server requests, successful or not (ops-surface.md 6).
 //!
 //! Lines go to the log under the target `audit`, in Apache's format.
 

@@ -432,7 +432,7 @@ fn apply_txn(
     };
     let error = match &entry.txn {
         Txn::Error(code) => *code,
-        // An Apache leader checks for each part whether the session has moved. Clients never get this error (CL-58).
+        // An Apache leader checks for each part whether the session has moved. Clients never get this error.
         Txn::Multi(parts) if parts.iter().any(is_moved) => ErrorCode::SESSION_MOVED,
         _ => ErrorCode::OK,
     };

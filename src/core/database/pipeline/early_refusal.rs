@@ -1,5 +1,5 @@
-//! Refuses requests before they are queued or sent to the leader: those that waited for too long (TH-06), and, if
-//! `zookeeper.enableEagerACLCheck` is set, writes that the ACLs on this server forbid (AC-18).
+//! Refuses requests before they are queued or sent to the leader: those that waited for too long, and, if
+//! `zookeeper.enableEagerACLCheck` is set, writes that the ACLs on this server forbid (semantics.md 10).
 
 use tracing::warn;
 

@@ -1,4 +1,4 @@
-//! Sessions: their passwords, their timeouts, and when they expire (semantics.md 7; SE-01 … SE-05).
+//! Sessions: their passwords, their timeouts, and when they expire (semantics.md 7).
 
 #![warn(
     clippy::ignored_unit_patterns,

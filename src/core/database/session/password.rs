@@ -1,5 +1,5 @@
 //! Apache's password of a session. It is computed from the session id alone, so every server knows it and it is not a secret
-//! (CL-09).
+//! (client-protocol.md 3.3).
 
 use crate::wire::ids::SessionId;
 use crate::wire::proto::PASSWORD_LENGTH;

@@ -1,5 +1,5 @@
 //! Finds expired sessions. Their deadlines are rounded up to the next tick, and all sessions with the same deadline are
-//! in one bucket (SE-03).
+//! in one bucket (semantics.md 7).
 //!
 //! A request does not move its session to another bucket. The thread that receives it only stores the time in the
 //! session's [`Heartbeat`]. When a bucket is due, sessions that were active since then move to a later one.
@@ -15,7 +15,7 @@ use crate::wire::ids::{ConnectionId, LinkId, SessionId, Zxid};
 /// [`Sessions::expire`] returns at most this many sessions.
 const SLICE_SESSIONS: usize = 1000;
 
-/// The bounds of a session timeout (CL-12).
+/// The bounds of a session timeout (client-protocol.md 3.2).
 #[derive(Clone, Copy, Debug)]
 pub struct SessionTimeoutBounds {
     /// `minSessionTimeout`.
@@ -33,7 +33,7 @@ impl SessionTimeoutBounds {
 }
 
 /// The connection or learner from which requests of a session are accepted. Requests from others are late: the session
-/// has moved (CL-58).
+/// has moved (client-protocol.md 3.4).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SessionOwner {
     /// A connection to this server.

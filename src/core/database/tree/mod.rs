@@ -71,7 +71,7 @@ pub struct TreeOptions {
     pub hash_seed: u64,
     /// `zookeeper.extendedTypesEnabled`, `zookeeper.emulate353TTLNodes`: how a TTL is encoded in the owner of a znode.
     pub ttl_encoding: TtlEncoding,
-    /// `zookeeper.digest.enabled`: keep the tree digest (ST-16).
+    /// `zookeeper.digest.enabled`: keep the tree digest (storage.md 4).
     pub digest: bool,
 }
 

@@ -21,10 +21,10 @@ pub enum TtlEncoding {
     /// None.
     #[default]
     None,
-    /// The owners with the top byte 0xff: `zookeeper.extendedTypesEnabled` (NO-12).
+    /// The owners with the top byte 0xff: `zookeeper.extendedTypesEnabled` (semantics.md 1.2).
     TopByte,
     /// All negative owners except that of a container, as 3.5.3 has stored them: `zookeeper.emulate353TTLNodes` is set,
-    /// too (NO-13). The sessions of a server with a myid above 127 look the same.
+    /// too (storage.md 2.3). The sessions of a server with a myid above 127 look the same.
     TopBit,
 }
 

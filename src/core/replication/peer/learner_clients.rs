@@ -212,7 +212,7 @@ impl Clients {
         }
         let session = request.session;
         peer.config.metrics.count(Counter::connection_revalidate_count, 1);
-        // The old connection is closed before the password is checked (CL-10).
+        // The old connection is closed before the password is checked (client-protocol.md 3.2).
         peer.clients.warn_of_takeover(session, self.known.get(&session).map(|known| known.connection), connection);
         self.close_old(peer, session);
         if !peer.has_password(request) {

@@ -1,4 +1,4 @@
-//! Local sessions: only this server knows them, and no txn begins or ends them (SE-10). A read-only server treats every
+//! Local sessions: only this server knows them, and no txn begins or ends them. A read-only server treats every
 //! session as a local one.
 
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl LocalSessions {
         let Some(tracked) = self.sessions.get_mut(session) else { return false };
         let old = tracked.connection();
         tracked.owner = None;
-        // The old connection is closed before the password is checked (CL-10).
+        // The old connection is closed before the password is checked (client-protocol.md 3.2).
         peer.clients.warn_of_takeover(session, old, connection);
         if let Some(old) = old {
             peer.abort_connection(old);

@@ -16,7 +16,7 @@ use crate::wire::ids::Sid;
 /// How long a successor waits at least for the servers that were told to follow it, ticks.
 const SUCCESSOR_TIMEOUT_TICKS: u32 = 1;
 /// How long a server looks for a leader before it serves read-only clients. If a tick is longer, the tick applies instead
-/// (EN-35).
+/// (election.md 10).
 const READ_ONLY_AFTER: Millis = Millis(2000);
 
 impl QuorumPeer {

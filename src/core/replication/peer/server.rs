@@ -401,7 +401,7 @@ impl QuorumPeer {
             state.outbox.abort_client(connection);
             return Ok(());
         }
-        // Apache closes the session's connection first (CL-10), which would let any client disconnect any other.
+        // Apache closes the session's connection first (client-protocol.md 3.2), which would let any client disconnect any other.
         let has_secret = state.database.read().session_passwords().has_secret();
         if has_secret && request.session != SessionId::NONE && !state.has_password(request) {
             self.state.outbox.refuse_client(connection, ServiceMode::ReadWrite.flag_for(request));

@@ -134,7 +134,7 @@ impl WriteCoordinator {
         }
     }
 
-    /// Ends sessions that have ephemerals but are missing in the session table, which should not happen (SE-08).
+    /// Ends sessions that have ephemerals but are missing in the session table, which should not happen (storage.md 5).
     /// Without `extendedTypesEnabled`, a time to live looks like such a session.
     pub(super) fn close_orphans(&mut self, peer: &mut PeerState, now: Now) -> Outcome {
         let mut orphans: Vec<_> = {
@@ -201,7 +201,7 @@ impl WriteCoordinator {
         }
         let session = request.session;
         peer.config.metrics.count(Counter::connection_revalidate_count, 1);
-        // The old connection is closed before the password is checked (CL-10).
+        // The old connection is closed before the password is checked (client-protocol.md 3.2).
         let old = self.sessions.get(session).and_then(Session::connection);
         peer.clients.warn_of_takeover(session, old, connection);
         if let Some(old) = old {
@@ -383,7 +383,7 @@ impl WriteCoordinator {
         true
     }
 
-    /// `None`: the connection is closed without a response. Its session has moved to another one (CL-58), or the write cannot wait.
+    /// `None`: the connection is closed without a response. Its session has moved to another one, or the write cannot wait.
     fn prepare_write(
         &mut self,
         peer: &mut PeerState,
@@ -560,7 +560,7 @@ impl WriteCoordinator {
             return self.prepare.request(now, tree, requester, op, body);
         }
         self.prepare.reconfig(now, tree, requester, body, |request, zxid| {
-            // A standalone server cannot be reconfigured (EN-27).
+            // A standalone server cannot be reconfigured (semantics.md 4.7).
             let membership = peer.members.membership.as_ref().ok_or(ErrorCode::UNIMPLEMENTED)?;
             let follows = |sid: Sid| sid == peer.me() || followers.contains(&sid);
             let next = next_members(membership, request, zxid, &peer.config.settings, follows)?;
@@ -574,7 +574,7 @@ impl WriteCoordinator {
     }
 
     /// A client has moved to a learner with this session. Returns whether the session is valid. If so, it belongs to that
-    /// learner, and its connection here is closed (CL-58).
+    /// learner, and its connection here is closed (client-protocol.md 3.4).
     pub(super) fn revalidate(
         &mut self,
         peer: &mut PeerState,

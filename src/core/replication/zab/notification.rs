@@ -60,7 +60,7 @@ pub struct Vote {
     pub epoch: i64,
 }
 
-/// A server that a vote names. The derived order is the one total order of elections: by history, then by id (EN-05).
+/// A server that a vote names. The derived order is the one total order of elections: by history, then by id (election.md 4).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Candidate {
     /// Its history.

@@ -1,4 +1,4 @@
-//! Writes the members of the ensemble to the configuration files (storage.md 9, EN-25, EN-26): the committed members, and those
+//! Writes the members of the ensemble to the configuration files (storage.md 9): the committed members, and those
 //! of a proposed reconfiguration. A restarted server reads them there.
 
 use std::path::{Path, PathBuf};

@@ -7,7 +7,7 @@ use bytes::BufMut;
 
 use crate::wire::jute::{JuteWrite, Parsed, int, text, ustring, vector};
 
-/// Permission bits (AC-01). Unknown bits are preserved.
+/// Permission bits (client-protocol.md 1). Unknown bits are preserved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub struct Perms(pub i32);
 

@@ -79,7 +79,7 @@ pub struct ConnectResponse {
 }
 
 impl ConnectResponse {
-    /// Refuses a session that is unknown, expired or closed, or whose password is wrong (CL-11).
+    /// Refuses a session that is unknown, expired or closed, or whose password is wrong (client-protocol.md 3.2).
     #[must_use]
     pub const fn invalid(read_only: Option<bool>) -> Self {
         Self { timeout_ms: 0, session: SessionId::NONE, password: [0; PASSWORD_LENGTH], read_only }

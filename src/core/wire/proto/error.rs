@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The code in a reply header or an error txn (CL-53). Zero means success.
+/// The code in a reply header or an error txn (client-protocol.md 11). Zero means success.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct ErrorCode(pub i32);
 

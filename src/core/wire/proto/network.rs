@@ -1,4 +1,4 @@
-//! Ids of the `ip` ACL scheme: addresses and networks (AC-08). As in Apache since 3.9.4, they may be IPv6.
+//! Ids of the `ip` ACL scheme: addresses and networks (semantics.md 3). As in Apache since 3.9.4, they may be IPv6.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

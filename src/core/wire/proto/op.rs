@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The operation of a request or a txn (CL-19).
+/// The operation of a request or a txn (client-protocol.md 5.1).
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct OpCode(pub i32);
 
@@ -17,7 +17,7 @@ macro_rules! op_codes {
                 match self { $(OpCode::$name => Some($word),)* _ => None }
             }
 
-            /// The abbreviation in the output of `cons` (FL-09).
+            /// The abbreviation in the output of `cons` (ops-surface.md 1.5).
             #[must_use]
             pub const fn abbreviation(self) -> &'static str {
                 match self { $(OpCode::$name => $lop,)* _ => "NA" }

@@ -35,7 +35,7 @@ impl ReplyHeader {
     }
 }
 
-/// A change of a znode (WA-01).
+/// A change of a znode (client-protocol.md 7).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum EventType {
     /// It was created.
@@ -79,7 +79,7 @@ pub fn end_frame(out: &mut [u8], start: usize) {
     out[start..start + 4].copy_from_slice(&length.to_be_bytes());
 }
 
-/// Appends the whole frame of a watch event (CL-18). `zxid` is that of the txn; -1 for events that setWatches causes.
+/// Appends the whole frame of a watch event. `zxid` is that of the txn; -1 for events that setWatches causes.
 pub fn put_event(out: &mut Vec<u8>, zxid: Zxid, event: EventType, path: &str) {
     let header = ReplyHeader { xid: ReplyHeader::NOTIFICATION_XID, zxid, error: ErrorCode::OK };
     let frame = start_reply(out, header);

@@ -41,7 +41,7 @@ impl RequestHeader {
     }
 }
 
-/// The decoded flags of a create (CL-27).
+/// The decoded flags of a create (client-protocol.md 5.1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CreateFlags {
     /// Deleted when its session ends.
@@ -162,7 +162,7 @@ pub struct WatchableRead<'a> {
     pub watch: bool,
 }
 
-/// The kinds of watches that checkWatches and removeWatches look for (CL-47).
+/// The kinds of watches that checkWatches and removeWatches look for (semantics.md 6.1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WatcherType {
     /// One-shot child watches.
@@ -177,7 +177,7 @@ pub enum WatcherType {
     PersistentRecursive,
 }
 
-/// The kinds of watch that addWatch sets (CL-46).
+/// The kinds of watch that addWatch sets (semantics.md 6).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AddWatchMode {
     /// On one znode: its data and its children.
@@ -336,7 +336,7 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Decodes the record of `op`. More bytes after it are ignored (CL-21).
+    /// Decodes the record of `op`. More bytes after it are ignored (client-protocol.md 1).
     ///
     /// # Errors
     /// When the record is too short, a field is invalid or must not be null, or clients may not send `op`.

@@ -4,7 +4,7 @@ use bytes::BufMut;
 
 use crate::wire::jute::{JuteWrite, Parsed, int, long};
 
-/// The Stat record that clients get (CL-54).
+/// The Stat record that clients get (client-protocol.md 1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stat {
     /// Zxid of its creation.

@@ -1,4 +1,4 @@
-//! SASL authentication between servers (EN-40). On the election port and the quorum port, the connecting server authenticates
+//! SASL authentication between servers. On the election port and the quorum port, the connecting server authenticates
 //! first, with a password or a Kerberos ticket.
 //!
 //! Authentication is enabled in three rolling restarts. First each server checks the credentials of others, then it presents its

@@ -1,4 +1,4 @@
-//! Throttles the rate of new sessions (TH-03). `mntr` reports it under Apache's names.
+//! Throttles the rate of new sessions. `mntr` reports it under Apache's names.
 
 mod sessions;
 

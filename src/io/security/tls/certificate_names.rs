@@ -94,7 +94,7 @@ pub(super) fn client_id(certificate: &[u8], kind: ClientIdentity) -> Result<Stri
     }
 }
 
-/// The subject as `X500Principal.getName()` prints it (AC-09). `None` if the bytes are not a certificate.
+/// The subject as `X500Principal.getName()` prints it (semantics.md 3). `None` if the bytes are not a certificate.
 pub(super) fn subject(certificate: &[u8]) -> Option<String> {
     java_notation(X509Certificate::from_der(certificate).ok()?.1.subject())
 }
@@ -142,7 +142,7 @@ fn attribute(oid: &str, value: &Any<'_>) -> Option<String> {
 }
 
 /// The hosts for which a certificate is valid. The subject alternative names decide. The common name is used only if there are
-/// none (SC-08).
+/// none.
 pub(super) fn certified_hosts(certificate: &[u8]) -> CertifiedHosts {
     let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return CertifiedHosts::default() };
     let (mut names, mut addresses) = alternative_hosts(&certificate);

@@ -25,7 +25,7 @@ pub enum TlsMode {
     Plain,
     /// TLS only.
     Secure(Arc<Tls>),
-    /// Port unification: both. The first byte of a connection decides (SC-11, EN-38).
+    /// Port unification: both. The first byte of a connection decides (ops-surface.md 7, election.md 7).
     Either(Arc<Tls>),
 }
 
@@ -56,7 +56,7 @@ impl TlsMode {
     }
 
     /// Opens a connection on a client port. If `ssl.clientHostnameVerification` is set, a client's certificate must be for the
-    /// client's address (SC-08). On a unified port, clients may delay their first byte for as long as a handshake may take.
+    /// client's address. On a unified port, clients may delay their first byte for as long as a handshake may take.
     ///
     /// # Errors
     /// When the handshake fails or takes too long, or the certificate is for another host.

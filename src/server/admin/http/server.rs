@@ -169,7 +169,7 @@ impl HttpHandler for Starting {
 
 pub(super) struct Admin {
     pub(super) config: AdminConfig,
-    /// `serializeLastProcessedZxid.enabled`: `snapshot` and `restore` need it (AD-28).
+    /// `serializeLastProcessedZxid.enabled`: `snapshot` and `restore` need it (ops-surface.md 3.3).
     pub(super) snapshot_last_zxid: bool,
     /// Whether connections without TLS are counted in `insecure_admin_count`: the port accepts both HTTP and HTTPS.
     counts_insecure: bool,

@@ -12,9 +12,9 @@ use zkd_io::security::secret_bytes;
 
 use super::settings::ServerSettings;
 
-/// A standalone server issues session ids as server 1 (CL-08).
+/// A standalone server issues session ids as server 1 (client-protocol.md 3.3).
 const STANDALONE_SID: Sid = Sid(1);
-/// Apache's leaders step down before they use the last zxid of an epoch (EN-17).
+/// Apache's leaders step down before they use the last zxid of an epoch (zab.md 7).
 const EPOCH_TXNS_MAX: u32 = u32::MAX - 1;
 
 pub(crate) const fn peer_limits(settings: &ServerSettings) -> PeerLimits {

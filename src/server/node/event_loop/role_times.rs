@@ -1,5 +1,5 @@
 //! Metrics of role changes: how long elections took, how long the server was unavailable, how long it took to synchronise
-//! (ME-10).
+//! (ops-surface.md 2).
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! `zkd container`: replaces the entry points of three container images: the official one (TO-26, TO-27, TO-28), Bitnami's and
+//! `zkd container`: replaces the entry points of three container images: the official one (ops-surface.md 4.2), Bitnami's and
 //! Confluent's.
 //!
 //! It writes the configuration and `myid` from environment variables, and then executes the command that it was given. A pod's

@@ -1,4 +1,4 @@
-//! `zkCleanup.sh`: purges old snapshots and transaction logs. It is safe while the server runs (TO-07).
+//! `zkCleanup.sh`: purges old snapshots and transaction logs. It is safe while the server runs (ops-surface.md 4.1).
 //!
 //! If a volume is still full after that, it keeps fewer snapshots than it was told to: otherwise the server could not write again.
 

@@ -1,4 +1,4 @@
-//! `zkServer-initialize.sh`: creates the data directories of a new server (TO-06).
+//! `zkServer-initialize.sh`: creates the data directories of a new server (ops-surface.md 4.1).
 
 use std::fs::{self, File};
 use std::io;

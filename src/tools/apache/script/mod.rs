@@ -1,4 +1,4 @@
-//! What Apache's scripts have in common: they find the configuration file, and read the shell files beside it (TO-05).
+//! What Apache's scripts have in common: they find the configuration file, and read the shell files beside it.
 
 pub(crate) mod assignments;
 pub(crate) mod cleanup;

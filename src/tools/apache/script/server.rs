@@ -1,4 +1,4 @@
-//! `zkServer.sh`: starts, stops and queries a server on this machine (TO-01, TO-02, TO-04, TO-05).
+//! `zkServer.sh`: starts, stops and queries a server on this machine (ops-surface.md 4.1).
 
 use std::fs::{self, File};
 use std::io::{self, Write};

@@ -1,4 +1,4 @@
-//! `zkServer.sh status`: finds the client port in the configuration files, and asks the server for its mode (TO-03).
+//! `zkServer.sh status`: finds the client port in the configuration files, and asks the server for its mode.
 
 use std::path::Path;
 use std::process::ExitCode;

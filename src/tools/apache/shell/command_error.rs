@@ -1,4 +1,4 @@
-//! Errors of commands, with their messages and exit codes (TO-11, TO-12).
+//! Errors of commands, with their messages and exit codes (ops-surface.md 4).
 
 use std::fmt;
 

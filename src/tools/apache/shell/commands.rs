@@ -1,4 +1,4 @@
-//! The table of commands: their usage texts, options and numbers of arguments (TO-13 to TO-25).
+//! The table of commands: their usage texts, options and numbers of arguments.
 
 use zkd_io::terminal::print_error_line;
 

@@ -1,4 +1,4 @@
-//! Splits a line into words, as Apache's shell does (TO-10): blanks separate words, and quotes keep them together.
+//! Splits a line into words, as Apache's shell does: blanks separate words, and quotes keep them together.
 
 use super::command_error::CommandError;
 

@@ -1,4 +1,4 @@
-//! `zkd cli`, also under the name zkCli.sh: does what Apache's command line client does (TO-10 to TO-25).
+//! `zkd cli`, also under the name zkCli.sh: does what Apache's command line client does (ops-surface.md 4).
 //!
 //! It runs one command from its arguments, or one per line of standard input. Programs parse the output, so the text, the choice
 //! between standard output and standard error, and the exit status match Apache's. docs/reference/compatibility.md lists the

@@ -1,4 +1,4 @@
-//! Prints the output of the shell: lines, events, Stats, ACLs and hex dumps (TO-13 to TO-18).
+//! Prints the output of the shell: lines, events, Stats, ACLs and hex dumps (ops-surface.md 4).
 
 use std::fmt::Write as _;
 use std::io;

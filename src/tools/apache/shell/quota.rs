@@ -1,4 +1,4 @@
-//! setquota, listquota and delquota (TO-24). Quotas are znodes below `/zookeeper/quota`, which the client creates and changes.
+//! setquota, listquota and delquota. Quotas are znodes below `/zookeeper/quota`, which the client creates and changes.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Commands that only read: ls, get, stat, getAcl, getAllChildrenNumber, getEphemerals and config (TO-13 to TO-23).
+//! Commands that only read: ls, get, stat, getAcl, getAllChildrenNumber, getEphemerals and config.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

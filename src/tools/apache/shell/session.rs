@@ -1,4 +1,4 @@
-//! Commands for the session and its watches: addauth, whoami, sync, close, version, addWatch and removewatches (TO-20 to TO-25).
+//! Commands for the session and its watches: addauth, whoami, sync, close, version, addWatch and removewatches.
 
 use zkd_client::ClientError;
 use zkd_core::wire::proto::{AddWatchMode, ErrorCode, WatcherType};

@@ -1,4 +1,4 @@
-//! The options of the shell itself, before the command (TO-10).
+//! The options of the shell itself, before the command (ops-surface.md 4).
 
 use std::path::Path;
 use std::time::Duration;

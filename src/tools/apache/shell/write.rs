@@ -1,4 +1,4 @@
-//! Commands that write: create, set, delete, deleteall, setAcl and reconfig (TO-15 to TO-23).
+//! Commands that write: create, set, delete, deleteall, setAcl and reconfig.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;

@@ -1,4 +1,4 @@
-//! Maps Kerberos principals to the ids that ACLs use (AC-21).
+//! Maps Kerberos principals to the ids that ACLs use.
 
 use super::{SaslUser, is_valid};
 use crate::config::NameRules;

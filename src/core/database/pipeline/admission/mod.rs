@@ -30,7 +30,7 @@ const SHORTAGE_DIVISOR: usize = 64;
 pub struct ClientLimits {
     /// The settings in effect.
     pub settings: Arc<Config>,
-    /// This server's share of `globalOutstandingLimit`, which more than two voters divide among them (CF-35).
+    /// This server's share of `globalOutstandingLimit`, which more than two voters divide among them (client-protocol.md 10).
     pub(super) outstanding_max: i64,
     pub(super) rates: RateLimits,
 }

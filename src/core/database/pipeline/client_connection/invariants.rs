@@ -53,7 +53,7 @@ impl ClientConnection {
         assert_eq!(queue.waiting_bytes, waiting_bytes, "[connection] {id:?} miscounts its queued requests");
         assert_eq!(queue.expected_bytes, expected_bytes, "[connection] {id:?} miscounts its expected responses");
 
-        // Responses are in the order of the requests (CL-56). Answering a write, or ending a hold, also answers the reads behind
+        // Responses are in the order of the requests. Answering a write, or ending a hold, also answers the reads behind
         // it. So a read is first in the queue only if it was deferred. Receiving a write answers such a read at once: it must
         // not see that write.
         if let Some(QueuedRequest::Read(first)) = queue.waiting.front()

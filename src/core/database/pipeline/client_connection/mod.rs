@@ -1,7 +1,7 @@
 //! The state of a client connection, without its socket: identities, session, pending requests and unsent responses. ZooKeeper
 //! calls this a ServerCnxn.
 //!
-//! A client sees its requests take effect in order (CL-56). If nothing before a read is unanswered, the thread that
+//! A client sees its requests take effect in order (semantics.md 2). If nothing before a read is unanswered, the thread that
 //! received the read answers it at once. Otherwise the read waits in the queue until the write before it is applied,
 //! and is answered before any later txn is applied.
 
@@ -311,7 +311,7 @@ impl ClientConnection {
         state.take_waker()
     }
 
-    /// Answers the connect request: the session is not valid. Then the connection is closed (CL-11).
+    /// Answers the connect request: the session is not valid. Then the connection is closed (client-protocol.md 3.2).
     pub fn refuse(&self, read_only: Option<bool>) -> Option<Waker> {
         let mut state = self.lock();
         state.push_connect_response(&ConnectResponse::invalid(read_only));

@@ -85,7 +85,7 @@ pub(super) struct WaitingRead {
     pub(super) _size: LargeRequest,
 }
 
-/// Counts a request towards the bytes of large requests in flight (TH-07). `None` if the request is not large.
+/// Counts a request towards the bytes of large requests in flight. `None` if the request is not large.
 pub(super) type LargeRequest = Option<LargeRequestGuard>;
 
 /// Subtracts `bytes` from the bytes of large requests in flight when it is dropped.

@@ -321,7 +321,7 @@ impl ClientConnection {
     }
 }
 
-/// Counts a request if it is large (TH-07). Returns `None` if too many bytes of large requests are in flight.
+/// Counts a request if it is large. Returns `None` if too many bytes of large requests are in flight.
 fn admit_size(connection: &ClientConnection, who: &[Identity], bytes: usize, config: &Config) -> Option<LargeRequest> {
     let is_large = config.large_request_threshold.is_some_and(|threshold| bytes > threshold);
     if !is_large || is_operator_action(who) {

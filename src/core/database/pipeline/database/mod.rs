@@ -94,7 +94,7 @@ pub struct DigestSample {
     pub digest: u64,
 }
 
-/// Earlier tree digests, one every 128 txns, and how often a digest differed from the leader's (ST-16).
+/// Earlier tree digests, one every 128 txns, and how often a digest differed from the leader's.
 #[derive(Debug, Default)]
 pub struct DigestLog {
     samples: VecDeque<DigestSample>,
@@ -598,7 +598,7 @@ impl WatchTrigger<'_> {
         self.auth.check_path(&self.metrics.overload, identities, path, PathAccess::of_event(event)).is_ok()
     }
 
-    /// Triggers the data watches and the child watches of a deleted znode. A connection that has both gets one event (WA-05).
+    /// Triggers the data watches and the child watches of a deleted znode. A connection that has both gets one event.
     fn fire_deleted(&mut self, path: &str, acl: StoredAcl<'_>) {
         self.fire(WatchKind::Data, EventType::Deleted, path, acl);
         let data_watchers = self.triggered.len();

@@ -1,5 +1,5 @@
 //! Validates writes and turns them into txns. The checks run in the order of semantics.md 4; the first one that fails
-//! determines the error. A refused write becomes an error txn, because it consumes a zxid (CL-55).
+//! determines the error. A refused write becomes an error txn, because it consumes a zxid (semantics.md 2).
 
 mod clickhouse;
 mod limits;
@@ -100,7 +100,7 @@ pub struct Requester<'a> {
     pub cxid: i32,
     /// The identities of the client.
     pub identities: &'a [Identity],
-    /// Whether it is a local session, which only one server knows: it cannot own ephemerals (SE-11).
+    /// Whether it is a local session, which only one server knows: it cannot own ephemerals (semantics.md 7).
     pub is_local: bool,
 }
 
@@ -158,7 +158,7 @@ impl TxnPreparer {
     pub fn request(&mut self, now: Now, tree: &Tree, requester: Requester<'_>, op: OpCode, body: &[u8]) -> Prepared {
         let request = match Request::decode(op, body) {
             Ok((_, request)) => request,
-            // As in Apache, a malformed multi takes a zxid (CL-22), but not one with a null ACL.
+            // As in Apache, a malformed multi takes a zxid (semantics.md 4.6), but not one with a null ACL.
             Err(error) if op == OpCode::MULTI && error != nom::Err::Error(JuteError::Null) => {
                 return self.refuse(now, tree, requester.session, requester.cxid, ErrorCode::MARSHALLING);
             }
@@ -197,7 +197,7 @@ impl TxnPreparer {
     }
 
     /// Prepares a reconfiguration. `next` returns the text of the new configuration for a zxid. The ACL is checked last
-    /// (EN-29), with one exception: if `next` returns `None`, clients without permission get `NO_AUTH`, and others
+    /// (semantics.md 4.7), with one exception: if `next` returns `None`, clients without permission get `NO_AUTH`, and others
     /// `BAD_ARGUMENTS`.
     pub fn reconfig(
         &mut self,
@@ -396,7 +396,7 @@ impl TxnPreparer {
         Ok(Box::default())
     }
 
-    /// The kind of znode that a create outside of a multi makes: the op code decides, and flag 4 is ignored (CL-25).
+    /// The kind of znode that a create outside of a multi makes: the op code decides, and flag 4 is ignored (semantics.md 4.1).
     fn mode_outside_multi(&self, create: &Create<'_>) -> Result<CreateMode, ErrorCode> {
         let flags = create.mode().ok_or(ErrorCode::BAD_ARGUMENTS)?;
         self.check_ttl(create, flags)?;

@@ -17,7 +17,7 @@ pub fn multi_result_ops(op: OpCode, body: &[u8]) -> Box<[OpCode]> {
 }
 
 /// Whether a request would create an ephemeral. If the client has a local session, which only one server knows, all
-/// servers have to know the session first (SE-11).
+/// servers have to know the session first (semantics.md 7).
 #[must_use]
 pub fn makes_ephemeral(op: OpCode, body: &[u8]) -> bool {
     let is_ephemeral = |create: &Create<'_>| create.mode().is_some_and(|mode| mode.ephemeral);

@@ -295,7 +295,7 @@ impl ReadResponse<'_> {
         }
     }
 
-    /// Appends the response. Returns how many bytes of data or of children's names it contains (NO-22).
+    /// Appends the response. Returns how many bytes of data or of children's names it contains.
     fn encode(self, out: &mut Vec<u8>) -> usize {
         let mut counted_bytes = 0;
         match self {
@@ -509,7 +509,7 @@ impl<'a> ReadContext<'a> {
         Ok(ReadResponse::Acl(record))
     }
 
-    /// Returns the paths that begin with the prefix, which need not end at a slash (CL-44).
+    /// Returns the paths that begin with the prefix, which need not end at a slash (semantics.md 5).
     fn ephemerals(&self, state: &ConnectionState, prefix: Option<&str>) -> Vec<String> {
         let mut paths = self.database.tree().ephemerals_of(state.session());
         if let Some(prefix) = prefix

@@ -42,7 +42,7 @@ pub(crate) struct Observers {
     /// The observer at which each session's client last connected; `None` for this server.
     ///
     /// The leader attributes all these sessions to this server. So only this server can notice that a session has moved from
-    /// one observer to another (CL-58).
+    /// one observer to another (client-protocol.md 3.4).
     locations: BTreeMap<SessionId, Option<LinkId>>,
 }
 

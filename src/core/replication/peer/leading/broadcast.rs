@@ -282,7 +282,7 @@ impl Leader {
         self.check_quorum_at(Instant::ORIGIN);
     }
 
-    /// Ends the role if no quorum follows any more (EN-14). A leader that was replaced waits for that, and for a limited time.
+    /// Ends the role if no quorum follows any more. A leader that was replaced waits for that, and for a limited time.
     pub(super) fn check_quorum(&mut self, peer: &PeerState, now: Now) -> Outcome {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return Ok(()) };
         if now.instant < broadcast.check_at && !broadcast.is_replaced() {

@@ -337,7 +337,7 @@ impl Leader {
 }
 
 /// The configuration that an ensemble began with gets the first leader's epoch as its version. So it is newer than the
-/// configuration of a server that joins later (EN-31).
+/// configuration of a server that joins later (zab.md 6).
 fn name_first_configuration(peer: &mut PeerState, epoch: Zxid) {
     let membership = peer.membership();
     if membership.committed().version() == 0 && membership.proposed().is_none() {

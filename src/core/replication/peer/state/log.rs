@@ -56,7 +56,7 @@ impl LogTail {
 }
 
 impl PeerState {
-    /// Whether txns and snapshots go to disk now. An observer may work without (EN-23).
+    /// Whether txns and snapshots go to disk now. An observer may work without (zab.md 13).
     pub(crate) fn keeps_log(&self) -> bool {
         self.wants_log() && !self.snapshots.has_unlogged
     }

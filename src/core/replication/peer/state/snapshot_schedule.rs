@@ -13,7 +13,7 @@ use crate::replication::zab::HistoryState;
 use crate::time::{Instant, Millis};
 use crate::wire::ids::Zxid;
 
-/// When to write snapshots (ST-11). `None` for a key that is not set: then the size of the tree matters as well.
+/// When to write snapshots (storage.md 2.1). `None` for a key that is not set: then the size of the tree matters as well.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SnapshotConfig {
     /// `snapCount`: a snapshot is written after a random number of txns between half of this and all of it.

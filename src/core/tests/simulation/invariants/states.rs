@@ -1,5 +1,5 @@
 //! Servers at the same zxid have the same tree and the same sessions (state machine replication; the digests of
-//! ZOOKEEPER-3114), and every ephemeral belongs to an existing session (SE-08; ZOOKEEPER-2355).
+//! ZOOKEEPER-3114), and every ephemeral belongs to an existing session (ZOOKEEPER-2355).
 
 use std::collections::HashMap;
 

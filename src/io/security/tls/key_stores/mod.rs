@@ -1,4 +1,4 @@
-//! Reads key stores and trust stores: files of keys and certificates in the formats that Apache reads (SC-02, SC-03).
+//! Reads key stores and trust stores: files of keys and certificates in the formats that Apache reads (ops-surface.md 7).
 //!
 //! An entry that zkd cannot use is skipped with a warning, as long as the store has one that it can use. Only what Apache refuses
 //! too, such as a wrong password or a damaged certificate, makes the whole store unusable.

@@ -1,4 +1,4 @@
-//! Checks whether a certificate was revoked, using CRLs and OCSP (SC-09): `ssl.crl` and `ssl.ocsp`.
+//! Checks whether a certificate was revoked, using CRLs and OCSP: `ssl.crl` and `ssl.ocsp`.
 //!
 //! As in Java, every certificate of a path is checked except the trust anchor, and a certificate is rejected if its status cannot
 //! be determined. The checks run after the handshake and before the connection is used, so the URLs come from certificates that a
