@@ -9,6 +9,7 @@ use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
+use zkd_io::memory::small_thread;
 
 use super::journal_limit::JournalLimit;
 
@@ -77,7 +78,7 @@ impl LogQueue {
     pub(super) fn start(output: impl Write + Send + 'static, journal: Option<JournalLimit>) -> io::Result<Arc<Self>> {
         let queue = Arc::<Self>::default();
         let writer = Arc::clone(&queue);
-        thread::Builder::new().name("log-output".to_owned()).spawn(move || writer.write_for_ever(output, journal))?;
+        small_thread("log-output").spawn(move || writer.write_for_ever(output, journal))?;
         Ok(queue)
     }
 

@@ -7,8 +7,14 @@ use crate::wire::proto::ErrorCode;
 const MIB: u64 = 1 << 20;
 /// What the program and its fixed buffers take, without the threads for clients.
 const BASE_BYTES: u64 = 24 * MIB;
-/// What a server maps without using it all: the stacks of its threads, and the allocator's partly used pages.
-const MAPPED_BASE_BYTES: u64 = 96 * MIB;
+/// The same under `RLIMIT_DATA`, which counts the stacks of threads and the allocator's partly used pages, but no code.
+const MAPPED_BASE_BYTES: u64 = 32 * MIB;
+/// The tree's part under `RLIMIT_DATA` is a fraction of what this leaves.
+const MAPPED_OTHER_BYTES: u64 = 96 * MIB;
+/// The tree gives up memory for connections only down to this size, or half of it under `RLIMIT_DATA`.
+const TREE_BYTES_MIN: u64 = 64 * MIB;
+/// The connections of new sessions get this much even if the memory is too small for it.
+const CONNECTION_BYTES_MIN: u64 = 8 * MIB;
 /// The smallest `memoryMaxBytes`. A smaller number was most likely meant with a unit.
 const MEMORY_BYTES_MIN: u64 = 32 * MIB;
 
@@ -47,8 +53,8 @@ impl From<LimitErrorCode> for ErrorCode {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DataLimit {
     usual: u64,
-    /// For a tree that is already larger.
-    raised: u64,
+    /// For a tree that is already larger: first at the cost of connections, and then also of the buffers.
+    raised: [u64; 2],
 }
 
 impl DataLimit {
@@ -58,7 +64,7 @@ impl DataLimit {
     /// A limit that does not depend on the tree.
     #[must_use]
     pub const fn fixed(bytes: u64) -> Self {
-        Self { usual: bytes, raised: bytes }
+        Self { usual: bytes, raised: [bytes; 2] }
     }
 
     /// A quarter of the reserve that small writes may use above a limit of `bytes`.
@@ -76,18 +82,20 @@ impl DataLimit {
     /// The limit for a server that is given a tree of this size. One that is larger than persistent znodes can make it under the
     /// usual limit comes from Apache, an earlier release or a larger host, and its applications must go on working.
     #[must_use]
-    pub const fn for_tree(self, tree_bytes: u64) -> u64 {
-        let reachable = self.usual.saturating_add(3 * Self::reserve_quarter(self.usual));
-        if tree_bytes > reachable { self.raised } else { self.usual }
+    pub fn for_tree(self, tree_bytes: u64) -> u64 {
+        let [raised, highest] = self.raised;
+        let reaches_tree = |limit: &u64| tree_bytes <= limit.saturating_add(3 * Self::reserve_quarter(*limit));
+        [self.usual, raised].into_iter().find(reaches_tree).unwrap_or(highest)
     }
 }
 
-/// A share of the memory that also gets a part of what the tree does not use of its half, bytes.
+/// A share of the memory that also gets a part of the spare memory, which the tree and the connections may use and do not, bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ElasticShare {
     least: u64,
     most: u64,
-    half: u64,
+    /// The spare memory without a tree and without connections.
+    lent: u64,
     divisor: u64,
 }
 
@@ -98,7 +106,7 @@ impl ElasticShare {
     /// A share that does not depend on the tree.
     #[must_use]
     pub const fn fixed(bytes: u64) -> Self {
-        Self { least: bytes, most: bytes, half: 0, divisor: 1 }
+        Self { least: bytes, most: bytes, lent: 0, divisor: 1 }
     }
 
     /// Its size however large the tree is.
@@ -107,16 +115,42 @@ impl ElasticShare {
         self.least.min(self.most)
     }
 
-    /// Its size while the tree takes `tree_bytes`.
+    /// Its size while the tree and the connections take `used_bytes`.
     #[must_use]
-    pub fn bytes_for_tree_of(self, tree_bytes: u64) -> u64 {
-        self.least.saturating_add(self.half.saturating_sub(tree_bytes) / self.divisor).min(self.most)
+    pub fn bytes_beside(self, used_bytes: u64) -> u64 {
+        self.least.saturating_add(self.lent.saturating_sub(used_bytes) / self.divisor).min(self.most)
     }
 
-    /// Its size if it borrows all that a tree of `tree_bytes` leaves of its half.
+    /// The same if it borrows all spare memory.
     #[must_use]
-    pub fn bytes_with_all_free_memory(self, tree_bytes: u64) -> u64 {
-        self.least.saturating_add(self.half.saturating_sub(tree_bytes)).min(self.most)
+    pub fn bytes_with_all_free_memory(self, used_bytes: u64) -> u64 {
+        self.least.saturating_add(self.lent.saturating_sub(used_bytes)).min(self.most)
+    }
+}
+
+/// The memory for client connections, unless `maxCnxns` is set, bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ConnectionBudget {
+    /// New sessions may fill this much.
+    pub sessions: u64,
+}
+
+impl ConnectionBudget {
+    /// Half as much again is kept for the clients of a member that fails, and for operators.
+    #[must_use]
+    pub const fn preferred_sessions(self) -> u64 {
+        self.sessions / 2 * 3
+    }
+
+    /// A little more is for connections that have not asked for a session, such as probes.
+    #[must_use]
+    pub const fn all(self) -> u64 {
+        self.sessions / 16 * 25
+    }
+
+    /// The largest budget that takes no more than `bytes` in all.
+    const fn within(bytes: u64) -> Self {
+        Self { sessions: bytes / 25 * 16 }
     }
 }
 
@@ -149,26 +183,49 @@ pub struct MemoryBudget {
     pub requests: usize,
     /// The writes in flight of this server's clients. Each exists several times: as request, as txn and in packets.
     pub writes: usize,
-    /// The client connections, unless `maxCnxns` is set. This is no part of the shares, which seldom peak together.
-    pub connections: u64,
+    /// The tree of a snapshot that is uploaded to the admin server, beside the present one.
+    pub uploaded_tree: ElasticShare,
+    /// What the connections get beside a tree with the usual limit, if the memory allows.
+    usual_connections: ConnectionBudget,
+    /// What the tree and the connections divide among them.
+    tree_and_connections: u64,
+    /// What the tree takes for 64 bytes of its limit.
+    tree_cost: u64,
 }
 
 impl MemoryBudget {
-    /// Divides the memory of `host`. `client_threads` is `nio.numSelectorThreads`. `RLIMIT_DATA` also counts memory that is mapped
-    /// and never used: a fixed amount, and up to a third more than the data.
+    /// Divides the memory of `host` among the program, the connections, the tree and the buffers, so that all can be full at once.
+    /// `client_threads` is `nio.numSelectorThreads`.
+    ///
+    /// The tree gets half of the memory if that leaves an eighth for the buffers, and less otherwise.
     #[must_use]
     pub fn new(config: &MemoryConfig, client_threads: Option<usize>, host: &HostResources) -> Self {
         let total = host.memory_bytes;
         let mapped_max = host.limits.data;
+        let threads = ThreadPlan::new(client_threads, host);
+        let admin = Self::admin_bytes_of(total);
+        let base = if mapped_max.is_some() { MAPPED_BASE_BYTES } else { BASE_BYTES };
+        let available = total.saturating_sub(base + threads.bytes + threads.spare_block_bytes(host) + admin);
+        // Larger servers have larger trees, but seldom as many more clients.
+        let usual_connections = ConnectionBudget { sessions: (total / 4).min(40 * MIB + total / 32 * 3) };
+
         let mappable = |eighths: u64| match mapped_max {
-            Some(max) => (max.saturating_sub(MAPPED_BASE_BYTES) / 8 * eighths).max(max / 5),
+            Some(max) => (max.saturating_sub(MAPPED_OTHER_BYTES) / 8 * eighths).max(max / 5),
             None => u64::MAX,
         };
         let half = (total / 2).min(mappable(5));
-        let threads = ThreadPlan::new(client_threads, host);
-        let rest = half.saturating_sub(BASE_BYTES + threads.bytes).max(total / 8);
+        // The reserve adds a sixteenth. `RLIMIT_DATA` also counts the quarter by which the allocator may round a block up.
+        let (tree_cost, tree_min) = if mapped_max.is_some() { (85, TREE_BYTES_MIN / 2) } else { (68, TREE_BYTES_MIN) };
+        let affordable = available.saturating_sub(usual_connections.all() + total / 8) / tree_cost * 64;
+        let tree = affordable.max(tree_min).min(half);
+        let beside_half = half.saturating_sub(BASE_BYTES + threads.bytes).max(total / 8);
+        let highest = (half + beside_half / 5 * 3).min(mappable(6));
+
+        let rest = available.saturating_sub(usual_connections.all() + tree / 64 * tree_cost).max(total / 8);
+        let tree_and_connections = available.saturating_sub(rest);
+        let lent = (tree_and_connections / tree_cost * 64).max(tree);
         let share = |percent: u64, most: u64| usize::try_from((rest / 100 * percent).min(most)).unwrap_or(usize::MAX);
-        let elastic = |percent: u64, divisor, most| ElasticShare { least: rest / 100 * percent, most, half, divisor };
+        let elastic = |percent: u64, divisor, most| ElasticShare { least: rest / 100 * percent, most, lent, divisor };
         let unless_off = |share| if config.data == DataLimitSetting::Off { ElasticShare::UNLIMITED } else { share };
         let threads_bytes_max = (half.saturating_sub(BASE_BYTES) / 2).max(total / 8);
         Self {
@@ -176,12 +233,12 @@ impl MemoryBudget {
             threads,
             threads_fit: client_threads.is_none() || threads.bytes <= threads_bytes_max,
             data: match config.data {
-                DataLimitSetting::Auto => DataLimit { usual: half, raised: (half + rest / 5 * 3).min(mappable(6)) },
+                DataLimitSetting::Auto => DataLimit { usual: tree, raised: [half, highest] },
                 DataLimitSetting::Bytes(bytes) => DataLimit::fixed(bytes),
                 DataLimitSetting::Off => DataLimit::fixed(u64::MAX),
             },
             replaced_tree: rest / 4,
-            old_versions: unless_off(elastic(16, 2, u64::MAX)),
+            old_versions: unless_off(elastic(11, 2, u64::MAX)),
             watches: unless_off(elastic(8, 5, u64::MAX)),
             unread: config.unread_bytes_max.map_or_else(|| elastic(18, 4, 1024 * MIB), ElasticShare::fixed),
             learner_queues: share(18, u64::MAX),
@@ -189,8 +246,33 @@ impl MemoryBudget {
             history: share(5, 64 * MIB),
             requests: share(4, 1024 * MIB),
             writes: share(2, 64 * MIB),
-            connections: total / 4,
+            // Only a standalone server takes one, so the shares for replication and for snapshots are free.
+            uploaded_tree: unless_off(elastic(34, 1, u64::MAX)),
+            usual_connections,
+            tree_and_connections,
+            tree_cost,
         }
+    }
+
+    /// The memory for the responses of the admin server, on a server with `total` bytes.
+    #[must_use]
+    pub const fn admin_bytes_of(total: u64) -> u64 {
+        total / 32
+    }
+
+    /// What the connections get on a server that starts with a tree of `tree_bytes`. A higher data limit than the usual one takes up
+    /// to three quarters of their memory.
+    #[must_use]
+    pub fn connections(&self, tree_bytes: u64) -> ConnectionBudget {
+        let least = (self.usual_connections.sessions / 4).max(CONNECTION_BYTES_MIN);
+        let left = match self.data.for_tree(tree_bytes) {
+            u64::MAX => return self.usual_connections,
+            limit => self.tree_and_connections.saturating_sub((limit / 64).saturating_mul(self.tree_cost)),
+        };
+        if left >= self.usual_connections.all() {
+            return self.usual_connections;
+        }
+        ConnectionBudget { sessions: ConnectionBudget::within(left).sessions.max(least) }
     }
 }
 
@@ -236,31 +318,58 @@ mod tests {
         assert_eq!([1, 8, 13, 14, 64].map(fit), [true, true, true, false, false]);
     }
 
+    fn budget_of(cores: usize, mib: u64, is_rlimit: bool) -> MemoryBudget {
+        let host = HostResources { cores, ..host(mib * MIB, is_rlimit.then_some(mib * MIB)) };
+        MemoryBudget::new(&MemoryConfig::default(), None, &host)
+    }
+
     #[test]
-    fn the_shares_fit_into_the_memory() {
-        let hosts = [192 * MIB, 256 * MIB, 1024 * MIB, 1 << 40].map(|total| [(2, total), (256, total)]);
-        for (cores, total) in hosts.into_iter().flatten() {
-            let budget =
-                MemoryBudget::new(&MemoryConfig::default(), None, &HostResources { cores, ..host(total, None) });
-            let MemoryBudget { learner_queues, log_backlog, history, requests, writes, .. } = budget;
-            let queues = (learner_queues + log_backlog + history + 2 * requests + 5 * writes) as u64;
-            assert_eq!(budget.data.for_tree(0), total / 2);
-            for tree in [0, total / 4, total / 2 + total / 32] {
-                let [old, watches, unread] =
-                    [budget.old_versions, budget.watches, budget.unread].map(|share| share.bytes_for_tree_of(tree));
-                let fixed = BASE_BYTES + budget.threads.bytes;
-                assert!(fixed + tree + old + watches / 4 * 5 + unread + queues <= total, "{tree} in {budget:?}");
+    fn all_shares_can_be_full_at_once() {
+        for mib in [192, 256, 300, 512, 1024, 4096, 1 << 20] {
+            for (cores, is_rlimit) in [(2, false), (256, false), (2, true), (256, true)] {
+                let budget = budget_of(cores, mib, is_rlimit);
+                let MemoryBudget { total, threads, learner_queues, log_backlog, history, requests, writes, .. } =
+                    budget;
+                // Connections with TLS may hold twice the limit for footprints.
+                let footprints = 2 * (4 * writes + requests);
+                let queues = (learner_queues + log_backlog + history + 2 * requests + footprints) as u64;
+                let spare_blocks = if threads.maps_large_blocks { total / 32 } else { 0 };
+                let base = if is_rlimit { MAPPED_BASE_BYTES } else { BASE_BYTES };
+                let fixed = base + threads.bytes + spare_blocks + MemoryBudget::admin_bytes_of(total) + queues;
+                let (limit, connections_max) = (budget.data.for_tree(0), budget.connections(0).all());
+                for tree in [0, limit / 2, limit + 4 * DataLimit::reserve_quarter(limit)] {
+                    for connections in [0, connections_max / 2, connections_max] {
+                        let [old, watches, unread] = [budget.old_versions, budget.watches, budget.unread]
+                            .map(|share| share.bytes_beside(tree + connections));
+                        let mapped_tree = if is_rlimit { tree / 4 * 5 } else { tree };
+                        let sum = fixed + mapped_tree + connections + old + watches / 4 * 5 + unread;
+                        assert!(sum <= total, "{sum} with {tree} and {connections} in {budget:?}");
+                    }
+                }
             }
         }
     }
 
     #[test]
-    fn rlimit_data_leaves_room_for_what_is_only_mapped() {
-        let limits = |mib| {
-            let data = MemoryBudget::new(&MemoryConfig::default(), None, &host(mib * MIB, Some(mib * MIB))).data;
-            (data.usual / MIB, data.raised / MIB)
+    fn small_servers_give_up_some_of_the_tree_for_connections() {
+        let parts = |is_rlimit| {
+            [128, 256, 512, 1024, 4096].map(|mib| {
+                let budget = budget_of(2, mib, is_rlimit);
+                (budget.data.for_tree(0) / MIB, budget.connections(0).sessions / MIB)
+            })
         };
-        assert_eq!([128, 256, 512].map(limits), [(25, 25), (100, 120), (256, 312)]);
+        assert_eq!(parts(false), [(64, 8), (79, 64), (239, 88), (512, 136), (2048, 424)]);
+        assert_eq!(parts(true), [(25, 24), (57, 64), (185, 88), (442, 136), (2048, 424)]);
+    }
+
+    #[test]
+    fn a_tree_that_fills_half_of_the_memory_keeps_its_limit_and_leaves_less_for_connections() {
+        let parts = |is_rlimit, tree_mib| {
+            let budget = budget_of(2, 256, is_rlimit);
+            (budget.data.for_tree(tree_mib * MIB) / MIB, budget.connections(tree_mib * MIB).sessions / MIB)
+        };
+        assert_eq!([90, 134, 140].map(|tree| parts(false, tree)), [(128, 30), (128, 30), (190, 16)]);
+        assert_eq!([90, 104, 110].map(|tree| parts(true, tree)), [(100, 27), (100, 27), (120, 16)]);
     }
 
     #[test]
@@ -269,7 +378,10 @@ mod tests {
             let config = MemoryConfig { data, ..MemoryConfig::default() };
             MemoryBudget::new(&config, None, &host(512 * MIB, None)).data.for_tree(tree_mib * MIB) / MIB
         };
-        assert_eq!([130, 268, 269, 450].map(|tree| limit(DataLimitSetting::Auto, tree)), [256, 256, 395, 395]);
+        assert_eq!(
+            [130, 250, 268, 269, 450].map(|tree| limit(DataLimitSetting::Auto, tree)),
+            [239, 239, 256, 395, 395]
+        );
         assert_eq!(limit(DataLimitSetting::Bytes(100 * MIB), 300), 100);
     }
 }

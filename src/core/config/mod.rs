@@ -77,7 +77,7 @@ pub use identity::{MyIdError, parse_myid};
 pub use java_properties::JavaProperties;
 pub use kerberos::{KerberosClient, KerberosService, TicketCache, path_of_keytab};
 pub use keys::{WITHOUT_EFFECT, is_secret, key_of_variable};
-pub use memory::{DataLimit, DataLimitSetting, ElasticShare, LimitErrorCode, MemoryBudget};
+pub use memory::{ConnectionBudget, DataLimit, DataLimitSetting, ElasticShare, LimitErrorCode, MemoryBudget};
 pub use name_rules::NameRules;
 pub use note::{ConfigNote, NoteKind, NoteLevel};
 pub use overrides::{is_zookeeper_property, jvm_property, key_value};

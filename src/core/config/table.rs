@@ -68,8 +68,8 @@ settings! {
         in "clients"
         /// Maximum number of connections from one IP address to one port. 0 or less means unlimited.
         connections_per_address_max: Option<usize> = key("maxClientCnxns", "60", limit).file_only().shared();
-        /// Maximum total number of client connections. With 0, the limit follows from the memory: 16,384 plaintext or 5,461 TLS
-        /// connections for every 256 MiB.
+        /// Maximum total number of client connections. With 0, the limit follows from the memory: 16,384 plaintext or 5,041 TLS
+        /// connections with 256 MiB.
         connections_max: Option<usize> = key("maxCnxns", "0", limit).shared();
         /// Maximum request size, in bytes and without a unit. It also limits the size of a znode's data.
         frame_bytes_max: usize = key("jute.maxbuffer", "1048575", request_size).apache(BareProperty).must_match(Value);

@@ -87,6 +87,12 @@ impl ThreadPlan {
         let count = setting.unwrap_or_else(|| host.cores.div_ceil(2).min(most)).max(1);
         Self { count, bytes: if count > 1 { count as u64 * each } else { 0 }, maps_large_blocks }
     }
+
+    /// How much the allocator keeps of the large blocks that it has mapped, for reuse.
+    #[must_use]
+    pub const fn spare_block_bytes(self, host: &HostResources) -> u64 {
+        if self.maps_large_blocks { host.memory_bytes / 32 } else { 0 }
+    }
 }
 
 #[cfg(test)]

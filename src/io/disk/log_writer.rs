@@ -25,6 +25,7 @@ use super::log_segment::{BatchError, LogBatch, LogDir, LogSegments};
 use super::real_log_file::RealLogDir;
 use super::volume::is_out_of_space;
 use crate::memory::free_pages;
+use crate::memory::small_thread;
 
 /// The settings of the log writer.
 #[derive(Clone, Copy, Debug)]
@@ -161,7 +162,7 @@ impl WriterThread {
     pub fn start() -> std::io::Result<Self> {
         let (writers, queue) = channel::<(LogThread, Sender<Infallible>)>();
         let work = move || queue.iter().for_each(|(writer, _runs)| writer.run());
-        let thread = thread::Builder::new().name("txn-log".to_owned()).spawn(work)?.thread().clone();
+        let thread = small_thread("txn-log").spawn(work)?.thread().clone();
         Ok(Self { writers, thread })
     }
 }

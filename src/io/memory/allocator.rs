@@ -30,8 +30,6 @@ const MEDIUM_BYTES_MAX: usize = 80 << 10;
 /// Whether the C library maps large blocks instead of mimalloc ([`ThreadPlan::maps_large_blocks`]). It never becomes false again.
 static MAPS_LARGE_BLOCKS: AtomicBool = AtomicBool::new(false);
 static SPARE: SpareBlocks = SpareBlocks::new();
-/// The spare blocks take at most this fraction of the memory.
-const SPARE_FRACTION: u64 = 32;
 
 // SAFETY: these are the signatures in mimalloc.h and malloc.h. The functions for options check the number of the option,
 // and store one integer. `mi_is_in_heap_region` looks up any address in a table, and does not dereference it.
@@ -177,7 +175,7 @@ pub fn fit_allocator_to(host: &HostResources, threads: ThreadPlan) {
             mallopt(M_MMAP_THRESHOLD, MEDIUM_BYTES_MAX as c_int);
         }
         share_one_malloc_arena();
-        SPARE.limit(usize::try_from(host.memory_bytes / SPARE_FRACTION).unwrap_or(usize::MAX));
+        SPARE.limit(usize::try_from(threads.spare_block_bytes(host)).unwrap_or(usize::MAX));
         MAPS_LARGE_BLOCKS.store(true, Relaxed);
     }
 }

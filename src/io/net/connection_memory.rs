@@ -1,20 +1,18 @@
 //! Limits the client connections by their memory, unless `maxCnxns` is set (docs/reference/limits.md).
-//!
-//! New sessions may fill the share for connections. Half as much again is kept for the clients of a member that fails, and for
-//! operators. A little more is for connections that have not asked for a session, such as probes.
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
+use zkd_core::config::ConnectionBudget;
 use zkd_core::database::pipeline::Database;
 use zkd_core::metrics::ClientLimit;
 
 use super::ClientContext;
 
-/// A plaintext connection with its session, and with a request that waits while memory is short.
+/// A plaintext connection with its session and its socket, and with a request that waits while memory is short.
 const CONNECTION_BYTES: u64 = 4 << 10;
 /// What TLS adds to that: keys, certificates and the buffer for a record.
-const TLS_BYTES: u64 = 8 << 10;
+const TLS_BYTES: u64 = 9 << 10;
 /// What a handshake adds while it is in progress.
 const HANDSHAKE_BYTES: u64 = 24 << 10;
 
@@ -38,15 +36,17 @@ struct ConnectionCounts {
 }
 
 impl ConnectionCounts {
-    /// Whether one more connection fits, if `share` bytes are for connections.
-    const fn has_room(self, wanted: ConnectionUse, share: u64) -> bool {
-        let tls = self.with_tls * TLS_BYTES;
-        let sessions = (self.with_session + 1) * CONNECTION_BYTES + tls;
-        let all = (self.open + 1) * CONNECTION_BYTES + tls + self.in_handshake * HANDSHAKE_BYTES;
+    const fn bytes(self) -> u64 {
+        self.open * CONNECTION_BYTES + self.with_tls * TLS_BYTES + self.in_handshake * HANDSHAKE_BYTES
+    }
+
+    /// Whether one more connection fits.
+    const fn has_room(self, wanted: ConnectionUse, budget: ConnectionBudget) -> bool {
+        let sessions = (self.with_session + 1) * CONNECTION_BYTES + self.with_tls * TLS_BYTES;
         match wanted {
-            ConnectionUse::NewSession => sessions <= share,
-            ConnectionUse::PreferredSession => sessions <= share + share / 2,
-            ConnectionUse::Unknown => all <= share + share / 2 + share / 16,
+            ConnectionUse::NewSession => sessions <= budget.sessions,
+            ConnectionUse::PreferredSession => sessions <= budget.preferred_sessions(),
+            ConnectionUse::Unknown => self.bytes() + CONNECTION_BYTES <= budget.all(),
         }
     }
 }
@@ -57,14 +57,23 @@ impl ClientContext {
         if self.limits.get().settings.connections_max.is_some() {
             return true;
         }
+        self.connection_counts().has_room(wanted, self.connection_budget)
+    }
+
+    /// The memory of all client connections.
+    #[must_use]
+    pub fn connection_bytes(&self) -> u64 {
+        self.connection_counts().bytes()
+    }
+
+    fn connection_counts(&self) -> ConnectionCounts {
         let connections = &self.connections;
-        let counts = ConnectionCounts {
+        ConnectionCounts {
             open: connections.len() as u64,
             with_session: connections.num_clients(),
             with_tls: connections.with_tls.load(Relaxed),
             in_handshake: connections.handshakes.load(Relaxed),
-        };
-        counts.has_room(wanted, self.connection_bytes_max)
+        }
     }
 
     /// Counts and logs a connection for which there is no memory.
@@ -85,6 +94,8 @@ impl ClientContext {
 mod tests {
     use super::*;
 
+    const BUDGET: ConnectionBudget = ConnectionBudget { sessions: 64 << 20 };
+
     /// How many connections of one kind a server with 256 MiB admits.
     fn admitted(wanted: ConnectionUse, has_tls: bool) -> u64 {
         let counts = |count: u64| {
@@ -92,21 +103,19 @@ mod tests {
             let with_tls = if has_tls { count + 1 } else { 0 };
             ConnectionCounts { open: count, with_session: count, with_tls, in_handshake: 0 }
         };
-        (0..100_000).find(|count| !counts(*count).has_room(wanted, 64 << 20)).expect("a limit")
+        (0..100_000).find(|count| !counts(*count).has_room(wanted, BUDGET)).expect("a limit")
     }
 
     #[test]
     fn room_is_kept_for_the_clients_of_a_failed_member_and_then_for_probes() {
         let uses = [ConnectionUse::NewSession, ConnectionUse::PreferredSession, ConnectionUse::Unknown];
         assert_eq!(uses.map(|wanted| admitted(wanted, false)), [16_384, 24_576, 25_600]);
-        assert_eq!(uses.map(|wanted| admitted(wanted, true)), [5461, 8192, 8533]);
+        assert_eq!(uses.map(|wanted| admitted(wanted, true)), [5041, 7561, 7876]);
     }
 
     #[test]
     fn handshakes_count_only_against_new_connections() {
         let storm = ConnectionCounts { open: 4000, in_handshake: 4000, ..ConnectionCounts::default() };
-        assert!(
-            !storm.has_room(ConnectionUse::Unknown, 64 << 20) && storm.has_room(ConnectionUse::NewSession, 64 << 20)
-        );
+        assert!(!storm.has_room(ConnectionUse::Unknown, BUDGET) && storm.has_room(ConnectionUse::NewSession, BUDGET));
     }
 }

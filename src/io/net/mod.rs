@@ -130,7 +130,7 @@ pub struct ClientContext {
     /// What requests wait for.
     pub admission: AdmissionControl,
     /// The share of the memory for client connections.
-    pub connection_bytes_max: u64,
+    pub connection_budget: zkd_core::config::ConnectionBudget,
     /// False while this server cannot serve sessions. Then a connection that asks for one is closed without a response.
     pub serving: AtomicBool,
 }

@@ -1,14 +1,15 @@
 //! The thread that runs slow four-letter words, one word or slice at a time. It may block, for instance while it queries the event
 //! loop, but never waits for a client.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
-use std::{io, thread};
 
 use tokio::sync::oneshot;
 use zkd_core::database::pipeline::ClientConnection;
 
 use super::{DeferredResponse, ResponseSlices};
+use crate::memory::small_thread;
 
 type WordJob = Box<dyn FnOnce() + Send>;
 
@@ -34,7 +35,7 @@ impl WordThread {
                 crate::memory::free_pages::free_if_requested();
             }
         };
-        thread::Builder::new().name("words".to_owned()).spawn(answer_all)?;
+        small_thread("words").spawn(answer_all)?;
         Ok(Self { work })
     }
 

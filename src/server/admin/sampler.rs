@@ -5,6 +5,7 @@ use std::{io, thread};
 
 use zkd_core::metrics::AdvancedSummary;
 use zkd_core::time::WallTime;
+use zkd_io::memory::small_thread;
 
 use super::history::{HistorySample, STEP};
 use super::view::ServerView;
@@ -34,7 +35,7 @@ pub fn start_history(view: ServerView) -> io::Result<()> {
             view.metrics.begin_period();
         }
     };
-    thread::Builder::new().name("history".to_owned()).spawn(take_samples).map(drop)
+    small_thread("history").spawn(take_samples).map(drop)
 }
 
 /// The time until the next multiple of [`STEP`] on the wall clock. The clock may be a little behind the sleep that has just ended,

@@ -86,7 +86,7 @@ pub(super) fn client_context(
         limits: Reloadable::new(ClientLimits::new(&settings.config)),
         throttles: Arc::clone(&view.throttles),
         admission: AdmissionControl::new(&settings.budget, &settings.config),
-        connection_bytes_max: settings.budget.connections,
+        connection_budget: settings.budget.connections(view.database.read().tree().memory_bytes()),
         serving: AtomicBool::new(view.role_status.read().serves),
     })
 }

@@ -7,11 +7,12 @@ mod space_keeper;
 mod space_plan;
 mod space_warnings;
 
-use std::{io, thread};
+use std::io;
 
 use zkd_core::database::storage::Disk;
 use zkd_core::events::Event;
 use zkd_core::files::retention::Purge;
+use zkd_io::memory::small_thread;
 
 use self::space_keeper::SpaceKeeper;
 use super::config::settings::ServerSettings;
@@ -25,7 +26,7 @@ pub(super) fn start_purging(
     event_loop: &EventLoopHandle,
 ) -> io::Result<()> {
     let keeper = SpaceKeeper::new(settings, snapshots, event_loop);
-    thread::Builder::new().name("disk-space".to_owned()).spawn(move || keeper.run()).map(drop)
+    small_thread("disk-space").spawn(move || keeper.run()).map(drop)
 }
 
 /// Removes the files. One that cannot be removed is logged, and stays. Returns whether all are gone.

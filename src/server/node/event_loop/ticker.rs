@@ -10,6 +10,7 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 
 use zkd_core::time::{AtomicOptionInstant, Instant};
+use zkd_io::memory::small_thread;
 use zkd_io::net::Clock;
 
 /// How often the thread reports that the event loop has not handled the last tick yet.
@@ -52,7 +53,7 @@ impl Ticker {
                 }
             }
         };
-        let thread = thread::Builder::new().name("ticker".to_owned()).spawn(work)?.thread().clone();
+        let thread = small_thread("ticker").spawn(work)?.thread().clone();
         Ok(Self { due: shared, thread })
     }
 

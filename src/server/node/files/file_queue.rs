@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
-use std::thread::{self, Thread};
+use std::thread::Thread;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -14,6 +14,7 @@ use zkd_core::pulse::Pulse;
 use zkd_core::replication::peer::{FileWork, Input, Output};
 use zkd_core::wire::ids::Zxid;
 use zkd_io::memory::free_pages;
+use zkd_io::memory::small_thread;
 
 use super::RealFiles;
 use super::file_executor::FileExecutor;
@@ -53,7 +54,7 @@ impl FileQueue {
             Arc::new(SharedFiles { executor: Mutex::new(executor), queued: Mutex::default(), idle: Condvar::new() });
         let (to_thread, outputs) = channel();
         let work = Arc::clone(&shared);
-        thread::Builder::new().name("files".to_owned()).spawn(move || {
+        small_thread("files").spawn(move || {
             for output in outputs {
                 let bytes = txn_bytes(&output);
                 work.executor.lock().carry_out(output);

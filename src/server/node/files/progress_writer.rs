@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use zkd_core::files::ProgressRecorder;
 use zkd_core::time::{self, Millis};
+use zkd_io::memory::small_thread;
 use zkd_io::workers::FILE_WORK;
 
 use super::RealFiles;
@@ -16,7 +17,7 @@ use super::RealFiles;
 pub(super) fn start_recorder(files: &Arc<RealFiles>) -> io::Result<Thread> {
     let recorder = ProgressRecorder::new(files, time::Instant::ORIGIN);
     let files = Arc::downgrade(files);
-    let thread = thread::Builder::new().name("progress".to_owned()).spawn(move || record(recorder, &files))?;
+    let thread = small_thread("progress").spawn(move || record(recorder, &files))?;
     Ok(thread.thread().clone())
 }
 

@@ -6,15 +6,16 @@
 //!
 //! The thread also stops the server if a disk has failed in work that no write waits for.
 
+use std::io;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use std::{io, thread};
 
 use tokio::sync::{mpsc, oneshot};
 use zkd_core::database::storage::Dir;
 use zkd_core::database::storage::log_files::LogFile;
 use zkd_core::database::storage::snapshot_files::SnapshotFile;
 use zkd_io::disk::{DataDirectory, DiskSpace, FileFacts, PathTarget};
+use zkd_io::memory::small_thread;
 
 use crate::admin::{DiskFigures, ListedSnapshot, Listing, Measurement, Spaces};
 use crate::node::config::settings::ServerSettings;
@@ -40,7 +41,7 @@ pub(crate) fn watch_disks(
     watcher.measure(figures, true);
     let (stop, must_stop) = oneshot::channel();
     let figures = Arc::downgrade(figures);
-    thread::Builder::new().name("disk-watch".to_owned()).spawn(move || watcher.run(&figures, stop))?;
+    small_thread("disk-watch").spawn(move || watcher.run(&figures, stop))?;
     Ok(must_stop)
 }
 

@@ -19,6 +19,7 @@ use zkd_core::metrics::Metrics;
 use zkd_core::replication::peer::QuorumPeer;
 use zkd_core::replication::zab::EnsembleRecord;
 use zkd_core::wire::ids::Zxid;
+use zkd_io::memory::small_thread;
 
 use super::restore_watch::RestoreWatch;
 use crate::node::config::settings::ServerSettings;
@@ -77,7 +78,7 @@ impl FileWatch {
             ),
         };
         let (requests, asked) = channel();
-        thread::Builder::new().name("file-watch".to_owned()).spawn(move || watcher.run(&asked))?;
+        small_thread("file-watch").spawn(move || watcher.run(&asked))?;
         Ok(Self { requests })
     }
 

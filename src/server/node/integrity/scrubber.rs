@@ -14,6 +14,7 @@ use zkd_core::files::scrub::{find_damage, has_member_files};
 use zkd_core::replication::peer::{ExpectedFiles, Input, QuorumPeer};
 use zkd_io::disk::{BackgroundSpeed, RealDisk, ReportingDisk};
 use zkd_io::memory::free_pages;
+use zkd_io::memory::small_thread;
 
 use crate::node::config::settings::ServerSettings;
 use crate::node::event_loop_handle::EventLoopHandle;
@@ -36,7 +37,7 @@ pub(crate) fn start_scrubbing(
     if let Some(interval) = settings.config.scrub_interval {
         let body_bytes_max = settings.recovery.body_bytes_max;
         let scrubber = Scrubber { snapshots: snapshots.clone(), event_loop: event_loop.clone(), body_bytes_max };
-        thread::Builder::new().name("scrub".to_owned()).spawn(move || scrubber.run(interval, &triggered))?;
+        small_thread("scrub").spawn(move || scrubber.run(interval, &triggered))?;
     }
     Ok(trigger)
 }

@@ -12,6 +12,7 @@ use zkd_core::events::Event;
 use zkd_core::metrics::{MemoryUsage, Warning};
 use zkd_core::replication::peer::Mode;
 use zkd_io::memory::allocator::return_free_memory;
+use zkd_io::memory::small_thread;
 
 use super::quota_watch::QuotaWatch;
 use crate::admin::ServerView;
@@ -69,7 +70,7 @@ pub(crate) fn watch_memory(
             watch.view.metrics.overload.begin_period();
         }
     };
-    thread::Builder::new().name("memory".to_owned()).spawn(work).map(drop)
+    small_thread("memory").spawn(work).map(drop)
 }
 
 struct MemoryWatch {

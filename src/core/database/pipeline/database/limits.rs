@@ -1,7 +1,7 @@
 //! Limits the memory of watches, of responses that clients have not read, and of znodes that changed during a snapshot.
 //!
-//! Half of a server's memory is reserved for the tree. Each of the three has a share of the other half, and may borrow a part of
-//! what the tree does not use. So their limits shrink as the tree grows (docs/operator-guide/overload.md).
+//! Each of the three has a share of the memory for buffers, and may borrow a part of what the tree and the connections do not use.
+//! So their limits shrink as the tree grows, and as clients connect (docs/operator-guide/overload.md).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -64,18 +64,28 @@ impl Database {
     /// The share of the memory for watches, bytes.
     #[must_use]
     pub fn watch_bytes_max(&self) -> u64 {
-        self.limits.watches.bytes_for_tree_of(self.tree.held_bytes())
+        self.limits.watches.bytes_beside(self.tree_and_connection_bytes())
     }
 
     /// The share of the memory for unread responses and events, bytes.
     #[must_use]
     pub fn unread_bytes_max(&self) -> usize {
-        usize::try_from(self.limits.unread.bytes_for_tree_of(self.used_tree_memory())).unwrap_or(usize::MAX)
+        usize::try_from(self.limits.unread.bytes_beside(self.taken_bytes())).unwrap_or(usize::MAX)
     }
 
-    /// How much of the tree's half of the memory is taken, by the tree and by watches beyond their share, bytes.
-    fn used_tree_memory(&self) -> u64 {
-        self.tree.held_bytes().saturating_add(self.excess_watch_bytes.load(Relaxed))
+    /// Notes the memory that the client connections take now.
+    pub fn note_connection_bytes(&self, bytes: u64) {
+        self.connection_bytes.store(bytes, Relaxed);
+    }
+
+    fn tree_and_connection_bytes(&self) -> u64 {
+        self.tree.held_bytes().saturating_add(self.connection_bytes.load(Relaxed))
+    }
+
+    /// The memory that cannot be borrowed now: that of the tree, of the connections, and of watches beyond their share, bytes.
+    #[must_use]
+    pub fn taken_bytes(&self) -> u64 {
+        self.tree_and_connection_bytes().saturating_add(self.excess_watch_bytes.load(Relaxed))
     }
 
     /// Encoded lists of children may take a part of the share for unread responses.
@@ -88,10 +98,10 @@ impl Database {
     }
 
     pub(super) fn old_version_bytes_max(&self) -> u64 {
-        self.limits.old_versions.bytes_for_tree_of(self.used_tree_memory())
+        self.limits.old_versions.bytes_beside(self.taken_bytes())
     }
 
-    /// Applies the shares that the tree leaves at its present size. The caller must not hold the lock of any connection.
+    /// Applies the shares that the tree and the connections leave now. The caller must not hold the lock of any connection.
     pub fn apply_client_memory_limits(&self, unread: &UnreadResponses, wake: &mut Vec<Waker>) {
         self.tree.age_lists(self.list_bytes_max());
         unread.limit(self.unread_bytes_max().saturating_sub(self.tree.list_bytes()));
@@ -123,7 +133,7 @@ impl Database {
         self.excess_watch_bytes.store(bytes.saturating_sub(share), Relaxed);
         // A client that leaks watches is stopped earlier: once the share is used, watches that look leaked are refused.
         // A cache that is disconnected sets all its watches again, and would be disconnected for ever. So it may use all free memory.
-        let with_free_memory = self.limits.watches.bytes_with_all_free_memory(self.tree.held_bytes());
+        let with_free_memory = self.limits.watches.bytes_with_all_free_memory(self.tree_and_connection_bytes());
         let tolerated = with_free_memory.max((share / 4).saturating_mul(5));
         if bytes <= tolerated {
             return false;

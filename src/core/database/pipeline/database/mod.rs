@@ -71,6 +71,8 @@ pub struct Database {
     has_excess_watches: AtomicBool,
     /// How far the watches exceed their share, bytes. The other shares cannot borrow that memory.
     excess_watch_bytes: AtomicU64,
+    /// The memory of the client connections, as the I/O layer last reported it.
+    connection_bytes: AtomicU64,
     /// See [`Database::leader_knows_clickhouse`].
     leader_knows_clickhouse: bool,
     /// See [`Database::stats`].
@@ -169,6 +171,7 @@ impl Database {
             limits: DatabaseLimits::NONE,
             has_excess_watches: AtomicBool::new(false),
             excess_watch_bytes: AtomicU64::new(0),
+            connection_bytes: AtomicU64::new(0),
             leader_knows_clickhouse: false,
             stats: Vec::new(),
         }
