@@ -76,5 +76,5 @@ pub use reaper::Reaper;
 pub use session_request::{SessionRequest, receive_connect_request};
 pub use statistics::{ConnectionStatistics, Latency, LatencyTotals, ResponseBytes, ServerStatistics};
 pub use trace::{RunningTrace, TraceEvent, TraceKind, TraceSink, TracedClient, Tracer};
-pub use unread_answers::{UNREAD_COUNTED_BYTES_MIN, UnreadResponses};
+pub use unread_answers::{LARGE_RESPONSE_BYTES, UNREAD_COUNTED_BYTES_MIN, UnreadResponses};
 pub use znode_loader::{NewZnodeLoader, SameThreadLoader, ZnodeLoader, parse_znodes};

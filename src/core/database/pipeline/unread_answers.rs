@@ -22,20 +22,23 @@ use super::client_connection::{ClientConnection, UnsentMemory};
 use super::shared_output::SharedOutput;
 use crate::wire::ids::ConnectionId;
 
-/// Connections with fewer unread bytes are not counted. There can be very many of them, and usually the next write to
-/// the socket sends everything.
-pub const UNREAD_COUNTED_BYTES_MIN: usize = 16 << 10;
+/// Fewer unread bytes are a part of the memory for connections, and are not counted again.
+pub const UNREAD_COUNTED_BYTES_MIN: usize = 1 << 10;
+/// A response of this size waits for room sooner than a smaller one. It is also counted before the socket has refused it.
+pub const LARGE_RESPONSE_BYTES: usize = 16 << 10;
 
 /// A client that has read nothing during this many calls of [`UnreadResponses::close_stalled`] is stalled.
 const STALLED_CHECKS: u32 = 3;
 
-/// Counts the unread bytes of the connections that have many of them.
+/// Counts the unread bytes of the connections.
 pub struct UnreadResponses {
     /// `unreadAnswersMaxBytes`.
     max: AtomicUsize,
     /// The bytes that the counted connections have for themselves.
     own: AtomicUsize,
     pub(super) shared: SharedOutput,
+    /// What is left of the oversized response, bytes.
+    oversized: AtomicUsize,
     /// Whether a read has waited for room since the last check.
     is_wanted: AtomicBool,
     holders: Mutex<HashMap<ConnectionId, Holder>>,
@@ -103,6 +106,7 @@ impl Default for UnreadResponses {
             max: AtomicUsize::new(usize::MAX),
             own: AtomicUsize::new(0),
             shared: SharedOutput::default(),
+            oversized: AtomicUsize::new(0),
             is_wanted: AtomicBool::new(false),
             holders: Mutex::default(),
         }
@@ -137,11 +141,20 @@ impl UnreadResponses {
     /// readers cannot keep it waiting.
     pub(super) fn has_room(&self, bytes: usize, is_overdue: bool) -> bool {
         let total = self.total();
+        if bytes < LARGE_RESPONSE_BYTES {
+            return is_overdue || bytes < UNREAD_COUNTED_BYTES_MIN || self.has_room_for_small(total);
+        }
         let overdraft = if is_overdue { self.max.load(Relaxed) / 8 } else { 0 };
         let max = self.response_bytes_max() + overdraft;
         // An oversized response never fits, and a busy server is seldom without any unread one.
         let is_alone = total == 0 || is_overdue && !self.is_tight();
-        is_alone || bytes < UNREAD_COUNTED_BYTES_MIN || total.saturating_add(bytes) <= max
+        is_alone || total.saturating_add(bytes) <= max
+    }
+
+    /// Large responses never take all the room, so small ones seldom wait unless thousands of clients leave them unread.
+    fn has_room_for_small(&self, total: usize) -> bool {
+        let max = self.max.load(Relaxed);
+        total.saturating_sub(self.oversized.load(Relaxed)) <= max - max / 16
     }
 
     /// Whether there is room for a response of this size. If not, stalled clients are to make room, and the caller asks again later.
@@ -164,12 +177,18 @@ impl UnreadResponses {
             holder.idle_checks = holder.idle_checks.saturating_add(1);
         }
         if is_wanted {
-            stalled = holders.extract_if(|_, holder| holder.is_stalled()).map(|(_, holder)| holder).collect();
+            // A client with a small backlog may only be waiting for a leader. It stays unless such backlogs are the shortage.
+            let small: usize =
+                holders.values().map(|holder| holder.memory.own).filter(|own| *own < LARGE_RESPONSE_BYTES).sum();
+            let bytes_min =
+                if small > self.max.load(Relaxed) / 8 { UNREAD_COUNTED_BYTES_MIN } else { LARGE_RESPONSE_BYTES };
+            let makes_room = |holder: &Holder| holder.is_stalled() && holder.memory.bytes() >= bytes_min;
+            stalled = holders.extract_if(|_, holder| makes_room(holder)).map(|(_, holder)| holder).collect();
         }
         drop(holders);
-        for Holder { connection, memory, .. } in &stalled {
-            self.own.fetch_sub(memory.own, Relaxed);
-            wake.extend(connection.lock().abort());
+        for holder in &stalled {
+            self.subtract(holder);
+            wake.extend(holder.connection.lock().abort());
         }
         if let Some(Holder { connection, memory, .. }) = stalled.first() {
             warn!(
@@ -191,7 +210,7 @@ impl UnreadResponses {
     /// already being written to the socket.
     #[inline]
     pub(super) fn raise(&self, connection: &Arc<ClientConnection>, memory: UnsentMemory, wake: &mut Vec<Waker>) {
-        if memory.own >= UNREAD_COUNTED_BYTES_MIN {
+        if memory.own >= LARGE_RESPONSE_BYTES {
             self.count(connection, false, |known| UnsentMemory { own: known.own.max(memory.own), ..memory });
             self.close_largest(wake);
         }
@@ -204,15 +223,26 @@ impl UnreadResponses {
         }
         let mut holders = self.holders.lock();
         if holders.iter().all(|(id, holder)| holder.oversized == 0 || *id == connection.id) {
-            holders.entry(connection.id).or_insert_with(|| Holder::new(connection)).oversized = bytes;
+            let holder = holders.entry(connection.id).or_insert_with(|| Holder::new(connection));
+            self.set_oversized(holder, bytes);
         }
     }
 
     /// Removes a connection from the count.
     pub fn forget(&self, connection: ConnectionId) {
         if let Some(holder) = self.holders.lock().remove(&connection) {
-            self.own.fetch_sub(holder.memory.own, Relaxed);
+            self.subtract(&holder);
         }
+    }
+
+    fn subtract(&self, removed: &Holder) {
+        self.own.fetch_sub(removed.memory.own, Relaxed);
+        self.oversized.fetch_sub(removed.oversized, Relaxed);
+    }
+
+    fn set_oversized(&self, holder: &mut Holder, bytes: usize) {
+        let before = std::mem::replace(&mut holder.oversized, bytes);
+        self.oversized.fetch_add(bytes.wrapping_sub(before), Relaxed);
     }
 
     /// Replaces the count of a connection with what `memory` makes of the known one. `has_read` says whether its client has taken
@@ -231,7 +261,7 @@ impl UnreadResponses {
             holder.memory.own = 0;
         }
         if holder.memory.bytes() < before.bytes() {
-            holder.oversized = holder.oversized.min(holder.memory.bytes());
+            self.set_oversized(holder, holder.oversized.min(holder.memory.bytes()));
         }
         if has_read {
             holder.idle_checks = 0;
@@ -319,6 +349,43 @@ mod tests {
     }
 
     #[test]
+    fn many_small_backlogs_stop_small_reads_until_their_stalled_clients_are_closed() {
+        let unread = UnreadResponses::default();
+        let mut wake = Vec::new();
+        unread.limit(400_000);
+        let pinging = connection(0);
+        unread.set(&pinging, own(20), false, &mut wake);
+        let mut stalled = Vec::new();
+        while stalled.len() < 1000 && unread.find_room(5000, false) {
+            stalled.push(connection(stalled.len() as u64 + 1));
+            unread.set(stalled.last().expect("pushed"), own(5000), false, &mut wake);
+        }
+        assert_eq!((stalled.len(), unread.total()), (76, 380_000));
+        assert!(unread.has_room(100, false), "pings and locks go on");
+        for _ in 0..=STALLED_CHECKS {
+            assert!(!unread.find_room(5000, false));
+            unread.close_stalled(&mut wake);
+        }
+        assert!(stalled.iter().all(|connection| connection.lock().is_aborted()) && !pinging.lock().is_aborted());
+        assert_eq!(unread.total(), 0);
+    }
+
+    #[test]
+    fn a_small_backlog_is_not_closed_for_a_shortage_that_large_ones_cause() {
+        let unread = UnreadResponses::default();
+        let [small, large] = [1, 2].map(connection);
+        let mut wake = Vec::new();
+        unread.limit(400_000);
+        unread.set(&small, own(5000), false, &mut wake);
+        unread.set(&large, own(290_000), false, &mut wake);
+        for _ in 0..=STALLED_CHECKS {
+            assert!(!unread.find_room(50_000, false));
+            unread.close_stalled(&mut wake);
+        }
+        assert_eq!([&small, &large].map(|connection| connection.lock().is_aborted()), [false, true]);
+    }
+
+    #[test]
     fn one_response_may_exceed_the_limit_while_its_client_reads() {
         let unread = UnreadResponses::default();
         let [first, second, small] = [1, 2, 3].map(connection);
@@ -333,6 +400,7 @@ mod tests {
         }
         assert_eq!(closed(), [false, true, false]);
         assert!(!unread.has_room(2_000_000, true));
+        assert!(unread.has_room(5000, false), "small reads do not wait for it");
         (0..=STALLED_CHECKS).for_each(|_| unread.close_stalled(&mut wake));
         unread.set(&small, own(40_000), true, &mut wake);
         assert_eq!(closed(), [true, true, false]);
@@ -343,18 +411,18 @@ mod tests {
         let unread = UnreadResponses::default();
         let connections = [1, 2, 3, 4].map(connection);
         let mut wake = Vec::new();
-        unread.limit(100 * UNREAD_COUNTED_BYTES_MIN);
+        unread.limit(100 * LARGE_RESPONSE_BYTES);
         let closed = || connections.each_ref().map(|connection| connection.lock().phase() == ConnectionPhase::Closing);
         for (connection, share) in connections.iter().zip([20, 40, 30, 10]) {
-            unread.raise(connection, own(share * UNREAD_COUNTED_BYTES_MIN), &mut wake);
+            unread.raise(connection, own(share * LARGE_RESPONSE_BYTES), &mut wake);
         }
-        assert_eq!((unread.total(), closed()), (100 * UNREAD_COUNTED_BYTES_MIN, [false; 4]));
-        unread.raise(&connections[3], own(5 * UNREAD_COUNTED_BYTES_MIN), &mut wake);
-        assert_eq!(unread.total(), 100 * UNREAD_COUNTED_BYTES_MIN, "a smaller number changes nothing");
-        unread.set(&connections[3], own(11 * UNREAD_COUNTED_BYTES_MIN), false, &mut wake);
-        assert_eq!((unread.total(), closed()), (61 * UNREAD_COUNTED_BYTES_MIN, [false, true, false, false]));
+        assert_eq!((unread.total(), closed()), (100 * LARGE_RESPONSE_BYTES, [false; 4]));
+        unread.raise(&connections[3], own(5 * LARGE_RESPONSE_BYTES), &mut wake);
+        assert_eq!(unread.total(), 100 * LARGE_RESPONSE_BYTES, "a smaller number changes nothing");
+        unread.set(&connections[3], own(11 * LARGE_RESPONSE_BYTES), false, &mut wake);
+        assert_eq!((unread.total(), closed()), (61 * LARGE_RESPONSE_BYTES, [false, true, false, false]));
         unread.forget(connections[1].id);
         unread.forget(connections[0].id);
-        assert_eq!(unread.total(), 41 * UNREAD_COUNTED_BYTES_MIN);
+        assert_eq!(unread.total(), 41 * LARGE_RESPONSE_BYTES);
     }
 }

@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 use zkd_core::config::CurrentValue;
 use zkd_core::database::pipeline::{
-    ClientConnection, ClientLimits, ConnectionPhase, Intake, UNREAD_COUNTED_BYTES_MIN, disconnect,
+    ClientConnection, ClientLimits, ConnectionPhase, Intake, LARGE_RESPONSE_BYTES, UNREAD_COUNTED_BYTES_MIN, disconnect,
 };
 use zkd_core::metrics::Counter;
 use zkd_core::time::Millis;
@@ -71,6 +71,8 @@ pub(super) struct ConnectionIo {
     sent: usize,
     /// Whether the server-wide total of unread responses may include bytes of this connection.
     is_in_unread_total: bool,
+    /// Whether the connection had output that must wait for a leader, when it was last asked for some.
+    is_withholding: bool,
     /// Whether the socket has taken output since that total was last updated.
     has_sent: bool,
     /// Whether the socket has taken output since the intake's last pass.
@@ -118,6 +120,7 @@ impl ConnectionIo {
             output: Vec::new(),
             sent: 0,
             is_in_unread_total: false,
+            is_withholding: false,
             has_sent: false,
             has_taken_output: false,
             is_host_watched: false,
@@ -135,7 +138,11 @@ impl ConnectionIo {
             return self.send_report(cx);
         }
         let is_all_sent = self.flush(cx)?.is_ready();
-        self.report_unread(is_all_sent);
+        if !is_all_sent && self.output.capacity() <= SPARE_OUTPUT_BYTES_MAX {
+            // Only its length counts as unread.
+            self.output.shrink_to_fit();
+        }
+        self.report_unread(is_all_sent && !self.is_withholding);
         if is_all_sent && self.is_finished() {
             let is_over = self.stream.poll_close_notify(cx)?.is_ready() || self.last_output_timed_out(cx);
             return if is_over { Poll::Ready(Ok(StepResult::Closed)) } else { Poll::Pending };
@@ -210,7 +217,7 @@ impl ConnectionIo {
             let state = self.connection.lock();
             (state.unsent_memory(), state.is_aborted())
         };
-        memory.own += self.output.len();
+        memory.own += self.output.len() + self.stream.encrypted_bytes();
         if !is_aborted && (self.is_in_unread_total || memory.bytes() >= UNREAD_COUNTED_BYTES_MIN) {
             self.is_in_unread_total = true;
             let mut wake = Vec::new();
@@ -236,12 +243,13 @@ impl ConnectionIo {
             return true;
         }
         self.output = if state.has_out() { state.take_out() } else { Vec::new() };
+        self.is_withholding = self.output.is_empty() && state.unsent() > 0;
         drop(state);
         if let Some(framing) = self.framing.as_mut().filter(|_| !self.output.is_empty()) {
             self.output = framing.responses(&self.output);
         }
         // The event loop may have added this buffer to the total already.
-        self.is_in_unread_total |= self.output.len() >= UNREAD_COUNTED_BYTES_MIN;
+        self.is_in_unread_total |= self.output.len() >= LARGE_RESPONSE_BYTES;
         !self.output.is_empty()
     }
 

@@ -219,6 +219,14 @@ impl Stream {
         }
     }
 
+    /// At most this much output is encrypted, and waits for the socket.
+    pub(crate) fn encrypted_bytes(&self) -> usize {
+        match self {
+            Self::Tls(stream) if stream.io.get_ref().1.wants_write() => BATCH_BYTES,
+            Self::Tls(_) | Self::Plain(_) | Self::Local(_) => 0,
+        }
+    }
+
     /// Whether the next read may decrypt more than `bytes`, however few it returns.
     pub(crate) fn would_decrypt_more_than(&self, bytes: usize) -> bool {
         let Self::Tls(stream) = self else { return false };

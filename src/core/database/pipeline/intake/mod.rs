@@ -23,7 +23,7 @@ use super::admission::{Footprint, PoolShare};
 use super::client_connection::{ReceiveBatch, WriteTurn, begin_too_long, keep_alive, receive_in, refuse_too_long};
 use super::{
     AdmissionControl, ClientConnection, ClientLimits, ConnectionPhase, ConnectionState, Database, FrameArrival,
-    UNREAD_COUNTED_BYTES_MIN, WriteRequest,
+    LARGE_RESPONSE_BYTES, UNREAD_COUNTED_BYTES_MIN, WriteRequest,
 };
 use crate::database::auth::is_operator_action;
 use crate::time::{Instant, Now};
@@ -34,9 +34,9 @@ const WAITING_MAX: usize = 1000;
 const WAITING_BYTES_MAX: usize = 16 << 20;
 /// A connection takes no more requests while it has this many bytes of unsent responses, apart from those that follow up on events.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
-/// Replaces [`UNSENT_BYTES_MAX`] while unread responses have no room. One more small response leaves the connection too small to
-/// be counted.
-const UNSENT_BYTES_WITHOUT_ROOM: usize = UNREAD_COUNTED_BYTES_MIN / 2;
+/// Replaces [`UNSENT_BYTES_MAX`] while large responses have no room. If small ones have none either, the limit is
+/// [`UNREAD_COUNTED_BYTES_MIN`].
+const UNSENT_BYTES_WITHOUT_ROOM: usize = LARGE_RESPONSE_BYTES / 2;
 /// Reading the clock costs a tenth of a get. So this many quick requests in a row share one reading.
 const UNTIMED_MAX: usize = 16;
 /// The longest request that can be quick, bytes.
@@ -161,20 +161,20 @@ impl IntakeContext<'_> {
     #[inline]
     fn has_slow_reader(&self, state: &ConnectionState) -> bool {
         let unsent = self.unsent + state.unsent();
-        if unsent < UNSENT_BYTES_WITHOUT_ROOM {
-            return false;
-        }
-        let responses = state.response_bytes_in(unsent);
-        if responses < UNSENT_BYTES_WITHOUT_ROOM {
+        if unsent < UNREAD_COUNTED_BYTES_MIN {
             return false;
         }
         let unread = &self.connection.statistics().unread;
+        let responses = state.response_bytes_in(unsent);
+        if responses < UNSENT_BYTES_WITHOUT_ROOM {
+            return !unread.find_room(responses, false);
+        }
         if unsent < UNSENT_BYTES_MAX {
-            return !unread.find_room(UNREAD_COUNTED_BYTES_MIN, false);
+            return !unread.find_room(LARGE_RESPONSE_BYTES, false);
         }
         let is_over_own_limit = responses >= UNSENT_BYTES_MAX && !state.follows_up_on_events();
         // So large a reader takes room from others, so no connection is closed for its sake.
-        is_over_own_limit || !unread.has_room(UNREAD_COUNTED_BYTES_MIN, false)
+        is_over_own_limit || !unread.has_room(LARGE_RESPONSE_BYTES, false)
     }
 
     /// Why the connection begins no further request, if its own state is the cause.
@@ -491,7 +491,8 @@ impl IntakePass<'_> {
         }
         let further_requests = first.arrived / first.frame_bytes() - 1;
         let expected = self.state.unsent().saturating_mul(further_requests);
-        if expected >= RESERVED_BYTES_MIN {
+        // Room that is reserved and not filled is not counted as unread.
+        if expected >= RESERVED_BYTES_MIN && !self.context.connection.statistics().unread.is_tight() {
             self.state.reserve_out(expected.min(RESERVED_BYTES_MAX), self.context.spare_output);
         }
     }

@@ -20,7 +20,7 @@ use super::database::Database;
 use super::early_refusal::RefusalReason;
 use super::read_tally::ReadTally;
 use super::trace::TracedRequest;
-use super::unread_answers::UNREAD_COUNTED_BYTES_MIN;
+use super::unread_answers::LARGE_RESPONSE_BYTES;
 use crate::database::auth::{AuthConfig, Identity, PathAccess, redact};
 use crate::database::tree::ZnodeRef;
 use crate::database::watch::{WantedWatch, WatchTable, WatcherId};
@@ -138,7 +138,7 @@ impl ReadContext<'_> {
                 size
             }
         };
-        if reply_bytes >= UNREAD_COUNTED_BYTES_MIN {
+        if reply_bytes >= LARGE_RESPONSE_BYTES {
             self.connection.statistics().unread.note_response(self.connection, reply_bytes);
         }
         if let Some(path) = counted_path {
