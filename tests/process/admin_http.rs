@@ -56,6 +56,20 @@ fn shed_connections_closes_the_given_percentage_of_connections() {
 }
 
 #[test]
+fn a_restore_is_refused_if_it_does_not_fit_beside_the_present_data() {
+    let (server, address) = with_admin("memoryMaxBytes=32M\nforceSync=no\n");
+    let (mut client, data) = (server.connect(), "x".repeat(500_000));
+    let paths: Vec<_> = (0..24).map(|number| client.create(&format!("/n{number}"), &data).expect("created")).collect();
+    let (_, snapshot) = ask(address, "GET", "snapshot", b"");
+    let (status, answer) = ask(address, "POST", "restore", &snapshot);
+    let answer = String::from_utf8_lossy(&answer);
+    assert!(status == 413 && answer.contains("zkd restore"), "{status}: {answer}");
+    paths.iter().for_each(|path| client.delete(path).expect("nothing has changed"));
+    assert_eq!(ask(address, "POST", "restore", &snapshot).0, 200);
+    assert_eq!(server.connect().children("/").expect("listed").len(), paths.len() + 1);
+}
+
+#[test]
 fn a_failed_restore_returns_the_reason_and_does_not_use_up_the_rate_limit() {
     let (server, address) = with_admin("");
     let mut client = server.connect();

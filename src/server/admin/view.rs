@@ -117,6 +117,12 @@ pub struct ServerView {
 pub const TRACE_MASK: i64 = 306;
 
 impl ServerView {
+    /// The memory for the responses of the admin server. The smallest servers get as much as one with 256 MiB.
+    pub(in crate::admin) fn admin_bytes_max(&self) -> usize {
+        let total = self.metrics.overload.usage.lock().memory_max.max(256 << 20);
+        usize::try_from(zkd_core::config::MemoryBudget::admin_bytes_of(total)).unwrap_or(usize::MAX)
+    }
+
     /// The role of the server.
     #[must_use]
     pub fn mode(&self) -> Mode {

@@ -60,6 +60,12 @@ pub enum BackupCommandError {
     /// The request body is not a valid snapshot.
     #[error("nothing was restored: {0}; send the file as it was downloaded (curl --data-binary @file)")]
     Unusable(String),
+    /// The uploaded tree needs more than this many bytes, which is all that the present one leaves.
+    #[error(
+        "nothing was restored: the snapshot does not fit into the {} MiB of memory that are free beside the present data; \
+         stop the server and use `zkd restore`, or give it more memory", .0 >> 20
+    )]
+    TooLarge(u64),
     /// A parameter is missing or invalid.
     #[error("{0}")]
     InvalidRequest(String),
@@ -88,6 +94,7 @@ impl BackupCommandError {
         match self {
             Self::InEnsemble => StatusCode::NOT_IMPLEMENTED,
             Self::Unusable(_) | Self::InvalidRequest(_) => StatusCode::BAD_REQUEST,
+            Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::NoSnapshot(_) => StatusCode::NOT_FOUND,
             Self::NotInHistory(_) => StatusCode::CONFLICT,
             Self::LogGap(_) => StatusCode::GONE,

@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::unsent_responses::UnsentResponses;
+
 /// The maximum number of connections.
 const CONNECTIONS_MAX: usize = 64;
 
@@ -18,6 +20,7 @@ pub(super) struct ConnectionSlots {
     state: Mutex<SlotState>,
     /// Notified when a connection has ended.
     freed: Notify,
+    unsent: Arc<UnsentResponses>,
 }
 
 #[derive(Debug, Default)]
@@ -90,6 +93,11 @@ impl ConnectionSlot {
     /// Returns when the connection must close, because another one needs the slot.
     pub(super) async fn must_close(&self) {
         self.close_signal.notify.notified().await;
+    }
+
+    /// The large responses of all connections of the port.
+    pub(super) fn unsent_responses(&self) -> Arc<UnsentResponses> {
+        Arc::clone(&self.slots.unsent)
     }
 
     /// Marks the connection as busy with a request until the result is dropped.

@@ -16,6 +16,7 @@ mod routes;
 mod server;
 mod shed;
 mod strangers;
+mod unsent_responses;
 
 use std::io;
 use std::sync::Arc;
@@ -85,7 +86,16 @@ struct MetricsService {
     view: ServerView,
 }
 
+/// What the unsent responses of one HTTP port may take. The rest of the admin server's share is for the response that is being built.
+fn unsent_bytes_max(view: &ServerView) -> usize {
+    view.admin_bytes_max() / 4
+}
+
 impl HttpHandler for MetricsService {
+    fn unsent_bytes_max(&self) -> usize {
+        unsent_bytes_max(&self.view)
+    }
+
     async fn answer(&self, request: Request<Incoming>, _: Caller) -> Response<Content> {
         if request.method() == Method::TRACE {
             return reply(StatusCode::FORBIDDEN, None, "");

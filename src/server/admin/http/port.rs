@@ -1,13 +1,13 @@
 //! A port that answers HTTP/1.1 requests, with its own thread.
 //!
-//! Callers cannot use up the server's resources: the number of connections and the size of headers are limited, bodies are read
-//! only for commands that have one, and a connection is closed after the idle timeout. All commands run on this one thread, one
-//! after the other.
+//! Callers cannot use up the server's resources: the number of connections, the size of headers and the memory of unsent responses
+//! are limited, bodies are read only for commands that have one, and a connection is closed after the idle timeout. All commands
+//! run on this one thread, one after the other.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -22,6 +22,7 @@ use jiff::fmt::rfc2822::DateTimePrinter;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::runtime::Runtime;
+use tokio::sync::Notify;
 use tokio::time::{Sleep, sleep, timeout};
 use zkd_core::database::auth::AuthConfig;
 use zkd_io::memory::free_pages;
@@ -32,11 +33,14 @@ use zkd_io::sockets::listen::listen_on;
 use super::connection_slots::{BusySlot, ConnectionSlot, ConnectionSlots};
 use super::content::Content;
 use super::host_socket;
+use super::unsent_responses::{UnsentResponse, UnsentResponses};
 
 /// How many connections can wait to be accepted.
 const BACKLOG: i32 = 128;
 /// The maximum size of a request without its body, bytes.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
+/// The HTTP library copies what it is given, so it gets a longer response in pieces of this size.
+const PIECE_BYTES: usize = 32 << 10;
 /// How often the certificate of an open connection is checked.
 const REVOCATION_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait after an accept error: usually the process is out of file descriptors.
@@ -115,6 +119,9 @@ pub(super) trait HttpHandler: Send + Sync + 'static {
     fn is_revoked(&self, _caller: &Caller) -> bool {
         false
     }
+
+    /// The limit of [`UnsentResponses`].
+    fn unsent_bytes_max(&self) -> usize;
 
     /// Answers one request.
     fn answer(&self, request: Request<Incoming>, caller: Caller) -> impl Future<Output = Response<Content>> + Send;
@@ -231,8 +238,14 @@ pub(super) async fn serve_requests(
     handler: &Arc<impl HttpHandler>,
 ) {
     let (from, is_secure) = (caller.from, stream.is_secure());
+    let close = Arc::<Notify>::default();
     let answer = service_fn(|request| {
-        let (handler, caller, busy) = (Arc::clone(handler), caller.clone(), slot.mark_busy());
+        let (handler, caller, busy) = (Arc::clone(handler), caller.clone(), Some(slot.mark_busy()));
+        let limit = UnsentLimit {
+            all: slot.unsent_responses(),
+            bytes_max: handler.unsent_bytes_max(),
+            close: Arc::clone(&close),
+        };
         async move {
             let mut response = handler.answer(request, caller).await;
             // The library's own date is cached, and stands still after the clock is set back.
@@ -243,7 +256,13 @@ pub(super) async fn serve_requests(
             if is_secure {
                 response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, USE_ONLY_HTTPS);
             }
-            Ok::<_, std::convert::Infallible>(response.map(|content| TrackedBody { content, _busy: busy }))
+            Ok::<_, std::convert::Infallible>(response.map(|content| TrackedBody {
+                content,
+                busy,
+                limit,
+                rest: Bytes::new(),
+                counted: None,
+            }))
         }
     });
     // `nc` and its kind close their sending side after the request. So only a reset shows that a caller is gone.
@@ -263,6 +282,10 @@ pub(super) async fn serve_requests(
     tokio::select! {
         result = connection => result.unwrap_or_else(|error| tracing::debug!(%from, %error, "an HTTP connection failed")),
         () = revoked, if caller.certificate_id.is_some() => {}
+        () = close.notified() => tracing::warn!(
+            %from,
+            "closing an HTTP connection that is not reading its response: unsent responses fill their share of memoryMaxBytes"
+        ),
     }
 }
 
@@ -314,10 +337,22 @@ impl AsyncWrite for IdleTimeoutStream {
     }
 }
 
-/// The body of a response. Until all of it was sent, the connection counts as busy and keeps its slot.
+/// How a connection counts its responses.
+struct UnsentLimit {
+    all: Arc<UnsentResponses>,
+    bytes_max: usize,
+    close: Arc<Notify>,
+}
+
+/// The body of a response. Until all of it was produced, the connection counts as busy and keeps its slot.
 struct TrackedBody {
     content: Content,
-    _busy: BusySlot,
+    busy: Option<BusySlot>,
+    limit: UnsentLimit,
+    /// What is left of the last frame of `content`.
+    rest: Bytes,
+    /// Set while `rest` keeps a large frame in memory.
+    counted: Option<UnsentResponse>,
 }
 
 impl Body for TrackedBody {
@@ -325,15 +360,32 @@ impl Body for TrackedBody {
     type Error = io::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        Pin::new(&mut self.content).poll_frame(cx)
+        let Self { content, busy, limit, rest, counted } = &mut *self;
+        if rest.is_empty() {
+            *counted = None;
+            match ready!(Pin::new(&mut *content).poll_frame(cx)) {
+                Some(Ok(frame)) => *rest = frame.into_data().unwrap_or_default(),
+                end => return Poll::Ready(end),
+            }
+            if rest.len() > PIECE_BYTES {
+                *counted = Some(limit.all.add(rest.len(), limit.bytes_max, &limit.close));
+            }
+            if content.is_end_stream() {
+                *busy = None;
+            }
+        }
+        Poll::Ready(Some(Ok(Frame::data(rest.split_to(rest.len().min(PIECE_BYTES))))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.content.is_end_stream()
+        self.rest.is_empty() && self.content.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.content.size_hint()
+        match self.content.size_hint().exact() {
+            Some(bytes) => SizeHint::with_exact(bytes + self.rest.len() as u64),
+            None => SizeHint::default(),
+        }
     }
 }
 
@@ -377,11 +429,53 @@ mod tests {
     struct Streaming(mpsc::UnboundedSender<mpsc::Sender<Bytes>>);
 
     impl HttpHandler for Streaming {
+        fn unsent_bytes_max(&self) -> usize {
+            usize::MAX
+        }
+
         async fn answer(&self, _: Request<Incoming>, _: Caller) -> Response<Content> {
             let (lines, rest) = mpsc::channel(1);
             self.0.send(lines).expect("the test waits");
             Response::new(Content::Lines { first: Some("first".into()), rest })
         }
+    }
+
+    /// Far more than the buffers of a socket take.
+    const LONG_BYTES: usize = 16 << 20;
+
+    /// Has memory for two of its responses.
+    struct Long;
+
+    impl HttpHandler for Long {
+        fn unsent_bytes_max(&self) -> usize {
+            2 * LONG_BYTES
+        }
+
+        async fn answer(&self, _: Request<Incoming>, _: Caller) -> Response<Content> {
+            reply(StatusCode::OK, None, vec![0; LONG_BYTES])
+        }
+    }
+
+    #[tokio::test]
+    async fn the_oldest_unread_response_makes_room_for_a_new_one() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");
+        let (address, mode) = (listener.local_addr().expect("bound"), Arc::new(TlsMode::Plain));
+        tokio::spawn(async move { accept(&listener, &mode, Duration::from_secs(60), &Arc::new(Long)).await });
+        let begin = async || {
+            let mut socket = TcpStream::connect(address).await.expect("connects");
+            socket.write_all(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await.expect("sent");
+            socket.read_u8().await.expect("the response begins");
+            socket
+        };
+        let is_complete = async |mut socket: TcpStream| {
+            tokio::io::copy(&mut socket, &mut tokio::io::sink()).await.is_ok_and(|bytes| bytes > LONG_BYTES as u64)
+        };
+        let (oldest, slow) = (begin().await, begin().await);
+        for _ in 0..2 {
+            assert!(is_complete(begin().await).await);
+        }
+        assert!(!is_complete(oldest).await);
+        assert!(is_complete(slow).await, "a response that was read no longer counts");
     }
 
     #[tokio::test]

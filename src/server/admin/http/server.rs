@@ -145,6 +145,10 @@ impl Starting {
 }
 
 impl HttpHandler for Starting {
+    fn unsent_bytes_max(&self) -> usize {
+        self.admin.get().map_or(0, HttpHandler::unsent_bytes_max)
+    }
+
     fn is_revoked(&self, caller: &Caller) -> bool {
         self.admin.get().is_some_and(|admin| admin.is_revoked(caller))
     }
@@ -185,6 +189,10 @@ pub(super) struct Admin {
 const METHODS: &str = "GET, HEAD, POST, TRACE, OPTIONS";
 
 impl HttpHandler for Admin {
+    fn unsent_bytes_max(&self) -> usize {
+        super::unsent_bytes_max(&self.view)
+    }
+
     fn is_revoked(&self, caller: &Caller) -> bool {
         caller.is_revoked(self.view.database.read().auth())
     }

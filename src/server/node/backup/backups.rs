@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use zkd_core::config::Compression;
+use zkd_core::config::{Compression, ElasticShare};
 use zkd_core::database::pipeline::DatabaseBuilder;
 use zkd_core::database::storage::snapshot::read_snapshot;
 use zkd_core::database::storage::snapshot_files::SnapshotFile;
@@ -18,6 +18,7 @@ use zkd_core::wire::ids::{Epoch, Zxid};
 use zkd_core::wire::txn::TxnDigest;
 use zkd_io::disk::{BackgroundSpeed, LoaderThreads};
 
+use super::limited_sink::LimitedSink;
 use super::stored_backups::StoredBackups;
 use crate::admin::{BackupCommandError, BackupService, ServerView, StoredSnapshot, StoredTxns, TakenSnapshot};
 use crate::node::clock::millis;
@@ -44,6 +45,8 @@ pub(crate) struct ServerBackups {
     event_loop: EventLoopHandle,
     tree: TreeOptions,
     is_standalone: bool,
+    /// The memory for the tree of a restore.
+    uploaded_tree: ElasticShare,
     /// Held during a restore: there is one at a time.
     restoring: Mutex<()>,
     stored: StoredBackups,
@@ -70,12 +73,12 @@ impl BackupService for ServerBackups {
             return Err(BackupCommandError::InEnsemble);
         }
         let began = Instant::now();
+        let _one_at_a_time = self.restoring.lock();
         let new_database = self.read(source)?;
         tracing::warn!(
             zxid = %new_database.last_zxid(),
             "replacing the database of this server, as requested by the admin command restore"
         );
-        let _one_at_a_time = self.restoring.lock();
         let before = self.restore_progress()?;
         self.event_loop.send(Input::Restore(Box::new(new_database)));
         let mut progress = self.restore_progress()?;
@@ -115,6 +118,7 @@ impl ServerBackups {
             event_loop: event_loop.clone(),
             tree: data.files.config.tree,
             is_standalone: settings.ensemble.is_none(),
+            uploaded_tree: settings.budget.uploaded_tree,
             restoring: Mutex::new(()),
             stored: StoredBackups::new(
                 Arc::clone(&data.files.disk),
@@ -168,7 +172,13 @@ impl ServerBackups {
     fn read(&self, source: Box<dyn Read + Send>) -> Result<DatabaseBuilder, BackupCommandError> {
         let mut builder = DatabaseBuilder::with_loader(self.tree, LoaderThreads::boxed);
         let source = Compression::detect(source).map_err(unusable)?;
-        let trailer = read_snapshot(source, Compression::Plain, "the request body", &mut builder).map_err(unusable)?;
+        let bytes_max = self.uploaded_tree.bytes_beside(self.snapshots.files.database.read().taken_bytes());
+        let mut sink = LimitedSink::new(&mut builder, bytes_max);
+        let trailer = read_snapshot(source, Compression::Plain, "the request body", &mut sink);
+        if sink.is_exceeded() {
+            return Err(BackupCommandError::TooLarge(bytes_max));
+        }
+        let trailer = trailer.map_err(unusable)?;
         let zxid = trailer.last_zxid.or_else(|| trailer.end_zxid()).unwrap_or(Zxid::ZERO);
         if zxid.0 < 0 || zxid.epoch() == Epoch::MAX {
             return Err(unusable(format!("its last zxid is {zxid}, and there is no epoch after it")));

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 pub(super) use elsewhere::connected_at;
 pub(super) use rows::{SESSIONS_AT_ONCE, connected_here};
+use tokio::sync::Semaphore;
 use zkd_client::admin_api::sessions::{
     IDS_MAX, LIMIT_DEFAULT, SessionDetails, SessionIdText, SessionList, ShownSession,
 };
@@ -24,6 +25,11 @@ use super::survey::{other_members, own_id, own_name};
 use super::{ActionCall, ApiError, ApiResult};
 use crate::admin::view::ServerView;
 
+/// What a row takes while it is turned into JSON.
+const ROW_BYTES: usize = 2400;
+/// Each list has a row for every session while it measures their rates.
+static LISTS: Semaphore = Semaphore::const_new(2);
+
 pub(in super::super) async fn list(call: &ActionCall, request: ListSessions) -> ApiResult<SessionList> {
     let view = &call.view;
     if request.ids.len() > IDS_MAX {
@@ -36,12 +42,14 @@ pub(in super::super) async fn list(call: &ActionCall, request: ListSessions) -> 
         owners.retain(|session| filter.has_id(*session));
         filter.ids = Some(owners);
     }
+    let _turn = LISTS.acquire().await;
     let mut list = SessionList { sessions: connected_rows(view, &filter).await, ..SessionList::default() };
     if request.detached && filter.needs_no_connection() {
         add_detached(call, &filter, &mut list).await;
     }
     list.matching = list.sessions.len();
     request.keep_first(&mut list.sessions);
+    list.sessions.truncate(view.admin_bytes_max() / 4 * 3 / ROW_BYTES);
     Ok(list)
 }
 
