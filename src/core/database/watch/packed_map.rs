@@ -120,12 +120,17 @@ impl<const BITS: u32> PackedMap<BITS> {
 
     /// The numbers in ascending order, from a packed copy of the map.
     pub(super) fn sorted_numbers(&self) -> impl Iterator<Item = u32> + use<BITS> {
+        self.sorted().map(|(number, _)| number)
+    }
+
+    /// The same with their values.
+    pub(super) fn sorted(&self) -> impl Iterator<Item = (u32, u8)> + use<BITS> {
         let mut words = match self {
             Self::One { index, word } => vec![(*index, *word)],
             Self::Many(words) => words.by_index.iter().map(|(index, word)| (*index, *word)).collect(),
         };
-        words.sort_unstable();
-        words.into_iter().flat_map(|(index, word)| Self::unpack(index, word)).map(|(number, _)| number)
+        words.sort_unstable_by_key(|(index, _)| *index);
+        words.into_iter().flat_map(|(index, word)| Self::unpack(index, word))
     }
 
     /// The index of a number's word, and its first bit there.

@@ -19,3 +19,4 @@ mod standalone_server;
 mod support;
 mod waiting_requests;
 mod watch_catch_up;
+mod watch_events;

@@ -216,10 +216,10 @@ impl ConnectionState {
         UnsentMemory { own: chunks.own + self.out.len(), ..chunks }
     }
 
-    pub(in crate::database::pipeline) fn push_shared_event(&mut self, frame: &SharedBytes) {
+    pub(in crate::database::pipeline) fn push_shared_events(&mut self, frames: &SharedBytes, count: usize) {
         if self.is_open() {
-            self.count_event();
-            self.all_in_chunks().push_shared(frame);
+            self.count_events(count);
+            self.all_in_chunks().push_shared(frames);
         }
     }
 

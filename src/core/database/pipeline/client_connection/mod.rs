@@ -506,14 +506,19 @@ impl ConnectionState {
 
     #[inline]
     pub(super) fn push_event(&mut self, frame: &[u8]) {
+        self.push_events(frame, 1);
+    }
+
+    #[inline]
+    pub(super) fn push_events(&mut self, frames: &[u8], count: usize) {
         if !self.is_open() {
             return;
         }
-        self.count_event();
-        if self.out.len() + frame.len() > EVENT_CHUNK_BYTES {
+        self.count_events(count);
+        if self.out.len() + frames.len() > EVENT_CHUNK_BYTES {
             self.all_in_chunks();
         }
-        self.out.extend_from_slice(frame);
+        self.out.extend_from_slice(frames);
     }
 
     fn push_connect_response(&mut self, response: &ConnectResponse) {

@@ -16,14 +16,14 @@ pub(super) struct OutputMix {
 }
 
 impl ConnectionState {
-    /// Call this before an event is added to the output.
+    /// Call this before events are added to the output.
     #[inline]
-    pub(super) fn count_event(&mut self) {
+    pub(super) fn count_events(&mut self, count: usize) {
         let unsent = self.unsent();
         let queue = self.queue.get_or_insert_default();
         let mix = queue.output_mix.get_or_insert(OutputMix { response_bytes: unsent, follow_up_bytes: 0 });
-        mix.follow_up_bytes = mix.follow_up_bytes.saturating_add(FOLLOW_UP_BYTES);
-        self.statistics.sent += 1;
+        mix.follow_up_bytes = mix.follow_up_bytes.saturating_add(count * FOLLOW_UP_BYTES);
+        self.statistics.sent += count as u64;
     }
 
     #[inline]

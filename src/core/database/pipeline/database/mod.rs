@@ -1,5 +1,6 @@
 //! The database of a server: its tree, the watches on it, the sessions, and the last applied zxid.
 
+mod event_run;
 mod limits;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
@@ -11,6 +12,7 @@ use std::task::Waker;
 use parking_lot::{Mutex, RwLock};
 use tracing::error;
 
+use self::event_run::EventRun;
 pub use self::limits::DatabaseLimits;
 use super::audit::ephemeral_deleted;
 use super::client_connection::{ClientConnection, ConnectionState};
@@ -417,9 +419,18 @@ impl Database {
         stats.clear();
         let watchers = watchers.get_mut();
         let zxid = entry.header.zxid;
+        // The rules of applications and traces look at the path of each event.
+        let has_runs = matches!(entry.txn, Txn::Multi(_) | Txn::CloseSession(_))
+            && !watchers.table.is_empty()
+            && auth.confinement.is_empty()
+            && !tracer.is_on();
+        let run = if has_runs { Some(Box::default()) } else { None };
         let mut trigger =
-            WatchTrigger { watchers, auth, zxid, triggered: Vec::new(), wake, metrics, pulse, written, tracer };
+            WatchTrigger { watchers, auth, zxid, triggered: Vec::new(), run, wake, metrics, pulse, written, tracer };
         tree.apply(&entry.header, &entry.txn, &mut trigger, stats);
+        if let Some(run) = &mut trigger.run {
+            run.deliver(trigger.watchers, trigger.wake);
+        }
         self.apply_outside_tree(entry);
     }
 
@@ -544,6 +555,8 @@ struct WatchTrigger<'a> {
     zxid: Zxid,
     /// Watchers whose watch has been triggered. Not all of them may read the znode.
     triggered: Vec<WatcherId>,
+    /// `None` if each event is delivered by itself.
+    run: Option<Box<EventRun>>,
     wake: &'a mut Vec<Waker>,
     metrics: &'a Metrics,
     pulse: &'a Pulse,
@@ -560,6 +573,13 @@ impl WatchTrigger<'_> {
         }
         let mut frame = Vec::new();
         put_event(&mut frame, self.zxid, event, path);
+        if let Some(run) = &mut self.run {
+            if run.has_audience(&self.triggered[from..], acl) {
+                return run.add(event, &frame, self.watchers, self.wake);
+            }
+            run.deliver(self.watchers, self.wake);
+            run.begin(&self.triggered[from..], acl);
+        }
         let watches = self.triggered.len() - from;
         let is_traced = self.tracer.is_on();
         // The server's statistics, which are reached through any of its connections.
@@ -576,9 +596,12 @@ impl WatchTrigger<'_> {
             }
             if watches > 1 && state.unsent() >= COPIED_EVENT_BYTES_MAX {
                 let output = &connection.statistics().unread.shared;
-                state.push_shared_event(shared_frame.get_or_insert_with(|| output.add_event(&frame)));
+                state.push_shared_events(shared_frame.get_or_insert_with(|| output.add_event(&frame)), 1);
             } else {
                 state.push_event(&frame);
+            }
+            if let Some(run) = &mut self.run {
+                run.notified.push(*id);
             }
             if is_traced {
                 self.tracer.notification(self.auth, connection, &state, event, path);

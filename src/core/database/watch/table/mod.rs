@@ -46,6 +46,9 @@ impl WatchModes {
 
 type PathId = u32;
 
+/// From this number on, the watchers of a path are a crowd.
+const CROWD_MIN: usize = 64;
+
 /// The watchers of one path in one table.
 #[derive(Debug, Default)]
 struct PathWatchers(PackedMap<{ WatchModes::ANY.0.count_ones() }>);
@@ -75,6 +78,16 @@ impl PathWatchers {
 
     fn for_each(&self, mut each: impl FnMut(WatcherId, WatchModes)) {
         self.0.iter().for_each(|(watcher, modes)| each(WatcherId(watcher), WatchModes(modes)));
+    }
+
+    /// Visits a crowd in ascending order. Sorting the words is cheaper than sorting the watchers later, and equal crowds then give
+    /// equal lists.
+    fn for_each_triggered(&self, mut each: impl FnMut(WatcherId, WatchModes)) {
+        if matches!(self.0, PackedMap::Many(_)) && self.len() >= CROWD_MIN {
+            self.0.sorted().for_each(|(watcher, modes)| each(WatcherId(watcher), WatchModes(modes)));
+        } else {
+            self.for_each(each);
+        }
     }
 }
 
@@ -184,14 +197,19 @@ impl WatchTable {
         if let Some(id) = self.path_id(path) {
             let watchers = self.paths[id as usize].watchers(kind);
             let mut spent = Vec::new();
-            watchers.for_each(|watcher, modes| {
+            let mut is_all_spent = true;
+            watchers.for_each_triggered(|watcher, modes| {
                 triggered.push(watcher);
+                is_all_spent &= modes == WatchModes::ONE_SHOT;
                 if modes.intersects(WatchModes::ONE_SHOT) {
                     spent.push(watcher);
                 }
             });
-            for watcher in spent {
-                self.remove_modes(id, kind, watcher, WatchModes::ONE_SHOT);
+            if is_all_spent {
+                *watchers = PathWatchers::default();
+                spent.into_iter().for_each(|watcher| self.note_removal(id, kind, watcher));
+            } else {
+                spent.into_iter().for_each(|watcher| self.remove_modes(id, kind, watcher, WatchModes::ONE_SHOT));
             }
             self.remove_if_unwatched(id);
         }
@@ -203,7 +221,7 @@ impl WatchTable {
     fn trigger_recursive(&self, path: &str, start: usize, triggered: &mut Vec<WatcherId>) {
         let before = triggered.len();
         for id in path::ancestors(path).filter_map(|ancestor| self.path_id(ancestor)) {
-            self.paths[id as usize].data.for_each(|watcher, modes| {
+            self.paths[id as usize].data.for_each_triggered(|watcher, modes| {
                 if modes.intersects(WatchModes::RECURSIVE) {
                     triggered.push(watcher);
                 }
@@ -370,18 +388,23 @@ impl WatchTable {
 
     /// Removes modes of one watcher in one table.
     fn remove_modes(&mut self, id: PathId, kind: WatchKind, watcher: WatcherId, modes: WatchModes) {
-        let watched = &mut self.paths[id as usize];
-        let (watchers, other_table) = match kind {
-            WatchKind::Data => (&mut watched.data, &watched.child),
-            WatchKind::Child => (&mut watched.child, &watched.data),
-        };
-        let before = watchers.remove(watcher, modes);
+        let before = self.paths[id as usize].watchers(kind).remove(watcher, modes);
         if modes.intersects(WatchModes::RECURSIVE) && before.intersects(WatchModes::RECURSIVE) {
             self.recursive -= 1;
         }
-        if before.is_none() || !before.without(modes).is_none() {
-            return;
+        if !before.is_none() && before.without(modes).is_none() {
+            self.note_removal(id, kind, watcher);
         }
+    }
+
+    /// The watcher no longer watches this path in one table.
+    #[inline]
+    fn note_removal(&mut self, id: PathId, kind: WatchKind, watcher: WatcherId) {
+        let watched = &self.paths[id as usize];
+        let other_table = match kind {
+            WatchKind::Data => &watched.child,
+            WatchKind::Child => &watched.data,
+        };
         self.total -= 1;
         if other_table.get(watcher).is_none()
             && let Some(paths) = self.by_watcher.get_mut(watcher.0 as usize)
