@@ -115,6 +115,11 @@ fn dump_has_the_order_of_get_ephemerals() {
     prefix.ustring("/");
     let reply = client.request(OpCode::GET_EPHEMERALS, &prefix).expect("listed");
     let paths: Vec<_> = vector(text)(&reply).expect("paths").1.into_iter().flatten().map(String::from).collect();
+    let mut prefix = Vec::new();
+    prefix.ustring("/ephemeral-1");
+    let reply = client.request(OpCode::GET_EPHEMERALS, &prefix).expect("listed");
+    let some: Vec<_> = vector(text)(&reply).expect("paths").1.into_iter().flatten().map(String::from).collect();
+    assert!(some.iter().eq(paths.iter().filter(|path| path.starts_with("/ephemeral-1"))), "a prefix keeps the order");
     assert!(read(word(&server, "dump")).contains(&format!(
         "{}:\n{}Connections dump",
         client.session,

@@ -10,7 +10,7 @@ use hashbrown::{HashMap, HashSet};
 
 use super::pending_usage::{PendingUsage, UsageChange, UsageSavepoint, memory_growth};
 use crate::database::tree::{
-    AclId, ContentCrc, QuotaUsage, StoredStat, Tree, ZnodeId, ZnodeOwner, ZnodeRef, digest_covers,
+    AclId, ContentCrc, PathBuffer, QuotaUsage, StoredStat, Tree, ZnodeId, ZnodeOwner, ZnodeRef, digest_covers,
 };
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::path::is_inside;
@@ -171,6 +171,13 @@ pub(super) struct Savepoint {
     usage: UsageSavepoint,
 }
 
+/// An ephemeral of a session that is being closed.
+enum Ephemeral<'a> {
+    Present(ZnodeRef<'a>),
+    /// The path of one that a proposed txn creates or changes.
+    Proposed(&'a str),
+}
+
 /// The change of usage by the deletion of some ephemerals. All numbers are negative.
 #[derive(Default)]
 struct FreedUsage {
@@ -230,8 +237,13 @@ impl OutstandingChanges {
         // By the path of the quota that they count towards.
         let mut freed: BTreeMap<Option<Arc<str>>, FreedUsage> = BTreeMap::new();
         // A path can be in both lists. Its second visit finds the record of the deletion, and skips it.
-        for path in tree.unsorted_ephemerals_of(session).chain(proposed) {
-            let path = path.as_str();
+        let present = tree.ephemeral_znodes_of(session).map(Ephemeral::Present);
+        let mut buffer = PathBuffer::default();
+        for ephemeral in present.chain(proposed.iter().map(|path| Ephemeral::Proposed(path))) {
+            let (path, znode) = match ephemeral {
+                Ephemeral::Present(znode) => (buffer.path_of(znode), Some(znode)),
+                Ephemeral::Proposed(path) => (path, tree.find(path)),
+            };
             if let Some(record) = self.by_path.get(path) {
                 let Some(before) = &record.znode else { continue };
                 // After its deletion, a znode may be created again by another session.
@@ -241,7 +253,7 @@ impl OutstandingChanges {
                 let before = before.clone();
                 deleted(path);
                 self.change(zxid, tree, path, Some(&before), None);
-            } else if !was_closed && let Some(znode) = tree.find(path) {
+            } else if !was_closed && let Some(znode) = znode {
                 // This znode gets no record: `closed` hides it.
                 deleted(path);
                 self.digest = self.digest.wrapping_sub(znode.digest(path));

@@ -3,7 +3,7 @@
 
 use super::quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaUsage, Quotas};
 use super::znode_table::ZnodeId;
-use super::{StoredStat, Tree, ZnodeOwner};
+use super::{PathBuffer, StoredStat, Tree, ZnodeOwner};
 use crate::wire::path;
 use crate::wire::proto::{AclBytes, OpCode, Stat, StoredAcl};
 use crate::wire::txn::{CreateKind, CreateTxn, SetAclTxn, SetDataTxn, Txn, TxnHeader};
@@ -91,12 +91,7 @@ impl Tree {
                 for path in paths.iter().flatten() {
                     self.apply_delete(header, path, listener);
                 }
-                // One path at a time: together they can take a third of the tree's memory.
-                for id in self.ephemerals.get(&header.session).into_iter().flatten().copied().collect::<Vec<_>>() {
-                    if self.nodes.is_alive(id) {
-                        self.apply_delete(header, &self.nodes.path(id), listener);
-                    }
-                }
+                self.delete_ephemerals(header, listener);
                 None
             }
             // The decoder refuses a multi inside a multi.
@@ -164,13 +159,44 @@ impl Tree {
         }
     }
 
+    /// Deletes the ephemerals of the txn's session.
+    fn delete_ephemerals(&mut self, header: &TxnHeader, listener: &mut impl ChangeListener) {
+        // One path at a time: together they can take a third of the tree's memory.
+        let mut buffer = PathBuffer::default();
+        for id in self.ephemerals.remove(&header.session).into_iter().flatten() {
+            if !self.nodes.is_alive(id) {
+                continue;
+            }
+            let (parent, path) = (self.nodes.get(id).parent(), buffer.path_in(&self.nodes, id));
+            let Some((parent_path, _)) = path::split(path) else { continue };
+            self.raise_pzxid(header, parent_path, parent);
+            self.delete_znode(header, (parent_path, parent), (path, id), listener);
+        }
+    }
+
     fn apply_delete(&mut self, header: &TxnHeader, path: &str, listener: &mut impl ChangeListener) {
         let Some((parent_path, name)) = path::split(path) else { return };
         let Some(parent) = self.nodes.find(parent_path) else { return };
+        self.raise_pzxid(header, parent_path, parent);
+        match self.nodes.child(parent, name) {
+            Some(id) => self.delete_znode(header, (parent_path, parent), (path, id), listener),
+            None => self.recent.lack(header.zxid),
+        }
+    }
+
+    fn raise_pzxid(&mut self, header: &TxnHeader, parent_path: &str, parent: ZnodeId) {
         if self.nodes.stat(parent).pzxid < header.zxid.0 {
             self.change(parent_path, parent, |nodes| nodes.update(parent, |parent| parent.pzxid = header.zxid.0));
         }
-        let Some(id) = self.nodes.child(parent, name) else { return self.recent.lack(header.zxid) };
+    }
+
+    fn delete_znode(
+        &mut self,
+        header: &TxnHeader,
+        (parent_path, parent): (&str, ZnodeId),
+        (path, id): (&str, ZnodeId),
+        listener: &mut impl ChangeListener,
+    ) {
         let acl = self.nodes.get(id).acl;
         self.acls.add_reference(acl);
         let length = self.nodes.get(id).data_length() as i64;

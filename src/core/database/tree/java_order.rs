@@ -62,9 +62,8 @@ fn each_of<'a>(
     keys.iter().for_each(|&key| each(names[key as u32 as usize]));
 }
 
-/// Sorts the ephemerals of one session, given as znodes with their paths, in Apache's order.
-pub(super) fn sort_ephemerals(nodes: &ZnodeTable, znodes: &mut [(ZnodeId, String)]) {
-    let count = znodes.len();
+/// Sorts some of a session's `count` ephemerals, given as znodes with their paths, in Apache's order.
+pub(super) fn sort_ephemerals(nodes: &ZnodeTable, znodes: &mut [(ZnodeId, String)], count: usize) {
     znodes.sort_by_cached_key(|(id, path)| EphemeralRank::new(nodes, *id, path, count));
 }
 
@@ -187,7 +186,7 @@ mod tests {
         {
             let nodes = ZnodeTable::new(1, Znode::new("", None, AclId::OPEN));
             let mut znodes: Vec<_> = (0..count).map(|i| (ROOT, format!("/e/m{}", i * 7919 % 1000))).collect();
-            sort_ephemerals(&nodes, &mut znodes);
+            sort_ephemerals(&nodes, &mut znodes, count);
             let order: Vec<_> = znodes.iter().map(|(_, path)| &path[4..]).collect();
             assert_eq!(order.join(" "), expected);
         }

@@ -15,6 +15,7 @@ mod list_cache;
 mod net_changes;
 mod owner;
 mod partial_scan;
+mod path_buffer;
 mod quota;
 mod read;
 mod recent_changes;
@@ -40,6 +41,7 @@ pub use list_cache::ListState;
 pub use net_changes::{ChangedZnode, MissedEvent, NetChanges};
 pub use owner::{TTL_MAX_MS, TtlEncoding, ZnodeOwner};
 use parking_lot::RwLock;
+pub(crate) use path_buffer::PathBuffer;
 pub(crate) use quota::Quotas;
 pub use quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits, QuotaUsage, is_quota_of_root};
 pub use read::ZnodeRef;
@@ -204,7 +206,8 @@ impl Tree {
 
     /// Removes a znode, all znodes below it, and their entries in all indexes.
     fn detach(&mut self, path: &str, id: ZnodeId) {
-        let below: Vec<_> = self.nodes.subtree(id).skip(1).collect();
+        let has_children = self.nodes.num_children(id) > 0;
+        let below: Vec<_> = if has_children { self.nodes.subtree(id).skip(1).collect() } else { Vec::new() };
         for &child in below.iter().rev() {
             let path = self.nodes.path(child);
             self.detach_one(&path, child);

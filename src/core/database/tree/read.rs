@@ -6,7 +6,8 @@ use std::ops::Bound;
 use super::quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits, QuotaUsage, Quotas};
 use super::znode_table::ROOT;
 use super::{
-    AclId, EphemeralRank, RECORD_BYTES, SecretZnode, StoredStat, Tree, ZNODE_BYTES, ZnodeId, ZnodeOwner, java_order,
+    AclId, EphemeralRank, PathBuffer, RECORD_BYTES, SecretZnode, StoredStat, Tree, ZNODE_BYTES, ZnodeId, ZnodeOwner,
+    java_order,
 };
 use crate::time::{Millis, WallTime};
 use crate::wire::ids::SessionId;
@@ -231,9 +232,19 @@ impl Tree {
     /// The ephemerals of a session, in the order in which Apache lists them.
     #[must_use]
     pub fn ephemerals_of(&self, session: SessionId) -> Vec<String> {
-        let Some(znodes) = self.ephemerals.get(&session) else { return Vec::new() };
-        let mut znodes: Vec<_> = znodes.iter().map(|&id| (id, self.nodes.path(id))).collect();
-        java_order::sort_ephemerals(&self.nodes, &mut znodes);
+        self.ephemerals_with_prefix(session, "")
+    }
+
+    /// The same for those whose paths begin with `prefix`.
+    pub(crate) fn ephemerals_with_prefix(&self, session: SessionId, prefix: &str) -> Vec<String> {
+        let Some(all) = self.ephemerals.get(&session) else { return Vec::new() };
+        let mut buffer = PathBuffer::default();
+        let matching = |&id: &ZnodeId| {
+            let path = buffer.path_in(&self.nodes, id);
+            path.starts_with(prefix).then(|| (id, path.to_owned()))
+        };
+        let mut znodes: Vec<_> = all.iter().filter_map(matching).collect();
+        java_order::sort_ephemerals(&self.nodes, &mut znodes, all.len());
         znodes.into_iter().map(|(_, path)| path).collect()
     }
 

@@ -599,7 +599,10 @@ impl TxnPreparer {
                 named.push(path.to_owned());
             }
             if let Some((parent, _)) = path::split(path) {
-                *parents.entry(parent.to_owned()).or_default() -= 1;
+                match parents.get_mut(parent) {
+                    Some(children) => *children -= 1,
+                    None => drop(parents.insert(parent.to_owned(), -1)),
+                }
             }
         });
         if self.config.settings.close_session_txn {

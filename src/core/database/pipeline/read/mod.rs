@@ -511,13 +511,11 @@ impl<'a> ReadContext<'a> {
 
     /// Returns the paths that begin with the prefix, which need not end at a slash (CL-44).
     fn ephemerals(&self, state: &ConnectionState, prefix: Option<&str>) -> Vec<String> {
-        let mut paths = self.database.tree().ephemerals_of(state.session());
-        if let Some(prefix) = prefix
-            && !matches_all_paths(prefix)
-        {
-            paths.retain(|path| path.starts_with(prefix));
-        }
-        paths
+        let prefix = match prefix {
+            Some(prefix) if !matches_all_paths(prefix) => prefix,
+            Some(_) | None => "",
+        };
+        self.database.tree().ephemerals_with_prefix(state.session(), prefix)
     }
 
     /// Answers checkWatches or removeWatches. `act` returns whether the connection has such a watch.
