@@ -47,3 +47,25 @@ fn the_heap_leaves_room_for_threads() {
 fn a_limit_on_data_is_reported_as_it_is() {
     assert_eq!(start(&mut Server::new(""), "-d", 512), 512 << 20);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn memory_that_is_freed_no_longer_counts_towards_a_limit_on_data() {
+    let mut server = Server::new("forceSync=no\n");
+    start(&mut server, "-d", 256);
+    let (mut client, data) = (server.connect(), "x".repeat(7000));
+    let counted_kib = || -> Option<u64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid().as_raw_nonzero())).ok()?;
+        status.split_once("VmData:")?.1.split_whitespace().next()?.parse().ok()
+    };
+    // Each round takes and frees more than a hundred of the allocator's pages.
+    let mut fill_and_empty = || {
+        let paths: Vec<_> =
+            (0..1000).map(|number| client.create(&format!("/{number}"), &data).expect("created")).collect();
+        paths.iter().for_each(|path| client.delete(path).expect("deleted"));
+    };
+    fill_and_empty();
+    let before = counted_kib().expect("a status");
+    (0..8).for_each(|_| fill_and_empty());
+    eventually("little more is counted", || counted_kib().filter(|kib| *kib < before + (12 << 10)));
+}

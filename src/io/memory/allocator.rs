@@ -164,6 +164,12 @@ pub(super) fn return_small_ranges() {
 /// Makes the allocator return free memory soon if the server has little, unless `MIMALLOC_PURGE_DELAY` has set another delay.
 pub fn fit_allocator_to(host: &HostResources, threads: ThreadPlan) {
     return_small_ranges();
+    #[cfg(target_os = "linux")]
+    if let Some(limit) = host.limits.data
+        && host.limits.forbid_arenas()
+    {
+        super::heap_region::reserve(limit);
+    }
     if host.has_little_memory() && mi_option_get(PURGE_DELAY) == DEFAULT_DELAY_MS {
         mi_option_set(PURGE_DELAY, SHORT_DELAY_MS);
     }

@@ -5,6 +5,8 @@ pub mod allocator;
 #[cfg(target_os = "linux")]
 mod free_blocks;
 pub mod free_pages;
+#[cfg(target_os = "linux")]
+mod heap_region;
 pub mod memory_limit;
 mod spare_blocks;
 
