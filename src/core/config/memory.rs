@@ -336,7 +336,8 @@ mod tests {
                 let spare_blocks = if threads.maps_large_blocks { total / 32 } else { 0 };
                 let base = if is_rlimit { MAPPED_BASE_BYTES } else { BASE_BYTES };
                 let fixed = base + threads.bytes + spare_blocks + MemoryBudget::admin_bytes_of(total) + queues;
-                let (limit, connections_max) = (budget.data.for_tree(0), budget.connections(0).all());
+                let limit = budget.data.for_tree(0);
+                let connections_max = budget.connections(0).all();
                 for tree in [0, limit / 2, limit + 4 * DataLimit::reserve_quarter(limit)] {
                     for connections in [0, connections_max / 2, connections_max] {
                         let [old, watches, unread] = [budget.old_versions, budget.watches, budget.unread]

@@ -123,6 +123,7 @@ pub(super) fn view_of(
         statistics: Arc::new(ServerStatistics::new(Arc::clone(&metrics), pulse)),
         throttles: Arc::new(Throttles::new(&Default::default(), Arc::default())),
         trace_mask: Arc::new(TRACE_MASK.into()),
+        memory_bytes: 1 << 30,
         metrics,
         top: Arc::default(),
         history: Arc::default(),

@@ -93,6 +93,8 @@ pub struct ServerView {
     pub throttles: Arc<Throttles>,
     /// The mask that `stmk` sets and `gtmk` returns. In Apache, it selects log lines; in zkd, it has no effect.
     pub trace_mask: Arc<AtomicI64>,
+    /// The memory that this server may use.
+    pub memory_bytes: u64,
     /// All other metrics.
     pub metrics: Arc<Metrics>,
     /// What `top` keeps from one call to the next.
@@ -119,7 +121,7 @@ pub const TRACE_MASK: i64 = 306;
 impl ServerView {
     /// The memory for the responses of the admin server. The smallest servers get as much as one with 256 MiB.
     pub(in crate::admin) fn admin_bytes_max(&self) -> usize {
-        let total = self.metrics.overload.usage.lock().memory_max.max(256 << 20);
+        let total = self.memory_bytes.max(256 << 20);
         usize::try_from(zkd_core::config::MemoryBudget::admin_bytes_of(total)).unwrap_or(usize::MAX)
     }
 

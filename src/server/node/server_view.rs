@@ -57,6 +57,7 @@ pub(super) fn server_view(
         statistics,
         throttles,
         trace_mask: Arc::new(TRACE_MASK.into()),
+        memory_bytes: settings.budget.total,
         metrics,
         top: Arc::default(),
         history: Arc::default(),
