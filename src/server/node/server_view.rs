@@ -57,6 +57,7 @@ pub(super) fn server_view(
         statistics,
         throttles,
         trace_mask: Arc::new(TRACE_MASK.into()),
+        memory_bytes: settings.budget.total,
         metrics,
         top: Arc::default(),
         history: Arc::default(),
@@ -86,7 +87,7 @@ pub(super) fn client_context(
         limits: Reloadable::new(ClientLimits::new(&settings.config)),
         throttles: Arc::clone(&view.throttles),
         admission: AdmissionControl::new(&settings.budget, &settings.config),
-        connection_bytes_max: settings.budget.connections,
+        connection_budget: settings.budget.connections(view.database.read().tree().memory_bytes()),
         serving: AtomicBool::new(view.role_status.read().serves),
     })
 }

@@ -20,7 +20,7 @@ use super::database::Database;
 use super::early_refusal::RefusalReason;
 use super::read_tally::ReadTally;
 use super::trace::TracedRequest;
-use super::unread_answers::UNREAD_COUNTED_BYTES_MIN;
+use super::unread_answers::LARGE_RESPONSE_BYTES;
 use crate::database::auth::{AuthConfig, Identity, PathAccess, redact};
 use crate::database::tree::ZnodeRef;
 use crate::database::watch::{WantedWatch, WatchTable, WatcherId};
@@ -138,7 +138,7 @@ impl ReadContext<'_> {
                 size
             }
         };
-        if reply_bytes >= UNREAD_COUNTED_BYTES_MIN {
+        if reply_bytes >= LARGE_RESPONSE_BYTES {
             self.connection.statistics().unread.note_response(self.connection, reply_bytes);
         }
         if let Some(path) = counted_path {
@@ -511,13 +511,11 @@ impl<'a> ReadContext<'a> {
 
     /// Returns the paths that begin with the prefix, which need not end at a slash (semantics.md 5).
     fn ephemerals(&self, state: &ConnectionState, prefix: Option<&str>) -> Vec<String> {
-        let mut paths = self.database.tree().ephemerals_of(state.session());
-        if let Some(prefix) = prefix
-            && !matches_all_paths(prefix)
-        {
-            paths.retain(|path| path.starts_with(prefix));
-        }
-        paths
+        let prefix = match prefix {
+            Some(prefix) if !matches_all_paths(prefix) => prefix,
+            Some(_) | None => "",
+        };
+        self.database.tree().ephemerals_with_prefix(state.session(), prefix)
     }
 
     /// Answers checkWatches or removeWatches. `act` returns whether the connection has such a watch.
