@@ -78,7 +78,7 @@ impl Chroot {
         match (self.prefix.as_str(), path) {
             ("", path) => Cow::Borrowed(path),
             (prefix, "/") => Cow::Owned(prefix.to_owned()),
-            (prefix, path) => Cow::Owned(format!("{prefix}{path}")),
+            (prefix, path) => Cow::Owned([prefix, path].concat()),
         }
     }
 

@@ -60,10 +60,11 @@ pub use connection::{Connection, expect_reply, new_session, put_request};
 pub use error::{ClientError, ConnectionError, ConnectionFailure};
 pub use multi::Op;
 pub use operations::{CreateMode, Watch};
+use parking_lot::Mutex;
 pub use path::{InvalidPath, validate};
 pub use pending::Pending;
 pub use security::{Security, SecurityError};
-use session::{AuthInfo, COMMANDS_MAX, SessionCommand, SessionThread, SharedState};
+use session::{AuthInfo, COMMANDS_MAX, Reply, SessionCommand, SessionThread, SharedState, UnsentRequest};
 use tokio::sync::{mpsc, oneshot};
 pub use watched_event::{EventKind, KeeperState, WatchedEvent};
 use zkd_core::config::ClientConfig;
@@ -170,6 +171,8 @@ pub struct Client {
     options: Options,
     state: Arc<SharedState>,
     commands: mpsc::Sender<SessionCommand>,
+    /// The requests that wait for [`Client::send_collected`]. `None` if each is sent at once.
+    collected: Option<Mutex<Vec<UnsentRequest>>>,
 }
 
 impl Client {
@@ -186,7 +189,34 @@ impl Client {
         let state = Arc::new(SharedState::new());
         let session = SessionThread::new(options.clone(), Arc::clone(&state), receiver, Box::new(on_event));
         std::thread::Builder::new().name("session".to_owned()).spawn(move || runtime.block_on(session.run()))?;
-        Ok(Self { options, state, commands })
+        Ok(Self { options, state, commands, collected: None })
+    }
+
+    /// Another handle of this session, whose requests wait for [`Self::send_collected`]. One by one, each request could wake the
+    /// session's thread and take a system call of its own.
+    fn collecting(&self) -> Self {
+        let (options, state, commands) = (self.options.clone(), Arc::clone(&self.state), self.commands.clone());
+        Self { options, state, commands, collected: Some(Mutex::default()) }
+    }
+
+    fn send_collected(&self) {
+        let requests = self.collected.as_ref().map(|requests| std::mem::take(&mut *requests.lock()));
+        if let Some(requests) = requests.filter(|requests| !requests.is_empty()) {
+            self.hand_over(requests);
+        }
+    }
+
+    /// Hands requests to the session's thread. Blocks while that thread's queue is full.
+    fn hand_over(&self, requests: Vec<UnsentRequest>) {
+        let sent = self.commands.blocking_send(SessionCommand::Requests(requests));
+        if let Err(mpsc::error::SendError(SessionCommand::Requests(requests))) = sent {
+            requests.into_iter().for_each(|request| self.refuse(request.response));
+        }
+    }
+
+    fn refuse(&self, response: oneshot::Sender<Reply>) {
+        // This fails if the caller has dropped its `Pending`.
+        let _ = response.send(Reply { error: self.state().error(), record: Vec::new() });
     }
 
     /// The state of the session now.

@@ -117,12 +117,34 @@ impl<'a> Op<'a> {
     }
 }
 
+/// The paths of a transaction's operations, of which an error names one. They share one allocation.
+pub(super) struct OpPaths {
+    /// Each path is followed by a null character, which no valid path contains.
+    text: String,
+    count: usize,
+}
+
+impl OpPaths {
+    pub(super) fn of(ops: &[Op<'_>]) -> Self {
+        let mut text = String::new();
+        for op in ops {
+            text.push_str(&op.with_prefix(op.path()));
+            text.push('\0');
+        }
+        Self { text, count: ops.len() }
+    }
+
+    fn get(&self, index: usize) -> Option<String> {
+        self.text.split('\0').nth(index).map(str::to_owned)
+    }
+}
+
 /// Reads the results of a transaction: one for each path.
 ///
 /// If it has failed, each result is an error: 0 before the operation that has failed, and RuntimeInconsistency after it.
-pub(super) fn decode_results(mut record: &[u8], paths: &[String]) -> Result<(), ClientError> {
+pub(super) fn decode_results(mut record: &[u8], paths: &OpPaths) -> Result<(), ClientError> {
     let mut failed = None;
-    for path in paths {
+    for index in 0..paths.count {
         let (rest, header) = MultiHeader::decode(record)?;
         if header.done {
             return Err(ClientError::MalformedResponse(JuteError::Short));
@@ -132,7 +154,7 @@ pub(super) fn decode_results(mut record: &[u8], paths: &[String]) -> Result<(), 
                 let (rest, code) = int(rest)?;
                 let is_cause = ![ErrorCode::OK, ErrorCode::RUNTIME_INCONSISTENCY].contains(&ErrorCode(code));
                 if failed.is_none() || is_cause {
-                    failed = Some(ClientError::Code { code: ErrorCode(code), path: Some(path.clone()) });
+                    failed = Some((ErrorCode(code), index));
                 }
                 rest
             }
@@ -144,7 +166,7 @@ pub(super) fn decode_results(mut record: &[u8], paths: &[String]) -> Result<(), 
         };
     }
     match failed {
-        Some(error) => Err(error),
+        Some((code, index)) => Err(ClientError::Code { code, path: paths.get(index) }),
         None => Ok(()),
     }
 }
@@ -165,7 +187,7 @@ mod tests {
             }
         }
         MultiHeader::END.encode(&mut record);
-        decode_results(&record, &["/a", "/b", "/c"].map(str::to_owned))
+        decode_results(&record, &OpPaths::of(&["/a", "/b", "/c"].map(|path| Op::Check { path, version: -1 })))
     }
 
     #[test]

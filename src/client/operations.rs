@@ -2,22 +2,28 @@
 
 use std::borrow::Cow;
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use zkd_core::wire::jute::{JuteWrite, buffer, int, text, vector};
 use zkd_core::wire::path::{CONFIG, STORED_OWNER};
 use zkd_core::wire::proto::{
-    Acl, AclBytes, AddWatchMode, ClientInfo, ErrorCode, MultiHeader, OPEN_ACL, OpCode, Stat, WatcherType,
+    Acl, AclBytes, AddWatchMode, ClientInfo, ErrorCode, MultiHeader, OPEN_ACL, OpCode, Perms, Stat, WatcherType,
 };
 
 use super::Client;
 use super::connection::put_request;
 use super::error::ClientError;
-use super::multi::{Op, decode_results};
+use super::multi::{Op, OpPaths, decode_results};
 use super::path::validate;
 use super::pending::Pending;
-use super::session::{REQUEST_BYTES_MAX, Reply, SessionCommand, UnsentRequest, WatchChange};
+use super::session::{REQUEST_BYTES_MAX, Reply, UnsentRequest, WatchChange};
 use super::watches::ClientWatchKind;
+
+/// Most reads fit, so their frames need not grow.
+const USUAL_FRAME_BYTES: usize = 160;
+/// The only entry of [`OPEN_ACL`].
+const OPEN_ENTRY: Acl<'static> =
+    Acl { perms: Perms::ALL, scheme: Some(Cow::Borrowed("world")), id: Some(Cow::Borrowed("anyone")) };
 
 /// What kind of znode a create makes, as Apache's `CreateMode`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -230,7 +236,7 @@ impl Client {
             }
             MultiHeader::END.encode(out);
         });
-        let paths: Vec<_> = ops.iter().map(|op| op.with_prefix(op.path()).into_owned()).collect();
+        let paths = OpPaths::of(ops);
         Pending::new(response, None, move |record| decode_results(record, &paths))
     }
 
@@ -332,22 +338,20 @@ impl Client {
         Pending::new(response, Some(path), decode)
     }
 
-    /// Hands a request to the session's thread. Blocks while that thread's queue is full.
+    /// Sends or collects a request. Blocks while the queue of the session's thread is full.
     fn send(&self, op: OpCode, watch_change: WatchChange, body: impl FnOnce(&mut Vec<u8>)) -> oneshot::Receiver<Reply> {
         let (response, receiver) = oneshot::channel();
-        let mut frame = Vec::new();
+        let mut frame = Vec::with_capacity(USUAL_FRAME_BYTES);
         put_request(&mut frame, 0, op, body);
-        let refuse = |response: oneshot::Sender<Reply>| {
-            let _ = response.send(Reply { error: self.state().error(), record: Vec::new() });
-        };
         if frame.len() > REQUEST_BYTES_MAX {
-            refuse(response);
+            self.refuse(response);
             return receiver;
         }
         let deadline = self.options.request_timeout.map(|time| Instant::now() + time);
-        let request = SessionCommand::Request(UnsentRequest { frame, watch_change, deadline, response });
-        if let Err(mpsc::error::SendError(SessionCommand::Request(request))) = self.commands.blocking_send(request) {
-            refuse(request.response);
+        let request = UnsentRequest { frame, watch_change, deadline, response };
+        match &self.collected {
+            Some(requests) => requests.lock().push(request),
+            None => self.hand_over(vec![request]),
         }
         receiver
     }
@@ -384,6 +388,10 @@ fn encode_acl(acl: &[Acl<'_>]) -> Result<Vec<u8>, ClientError> {
 }
 
 fn decode_acl_and_stat(record: &[u8]) -> Result<(Vec<Acl<'static>>, Stat), ClientError> {
+    // Most znodes have this ACL, whose texts need no copy.
+    if let Some(rest) = record.strip_prefix(OPEN_ACL.as_bytes()) {
+        return Ok((vec![OPEN_ENTRY], Stat::decode(rest)?.1));
+    }
     let (rest, acl) = AclBytes::decode(record)?;
     let own = |text: Cow<'_, str>| Cow::Owned(text.into_owned());
     let entries = acl.entries().into_iter();

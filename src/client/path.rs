@@ -30,6 +30,10 @@ pub enum InvalidPath {
 /// The first rule that it breaks.
 pub fn validate(path: &str) -> Result<(), InvalidPath> {
     const SLASH: u16 = b'/' as u16;
+    // The server has the same rules, and checks them without a copy. Only the message needs Java's positions.
+    if zkd_core::wire::path::validate(path).is_ok() {
+        return Ok(());
+    }
     let units: Vec<u16> = path.encode_utf16().collect();
     match units.as_slice() {
         [] => Err(InvalidPath::Empty),

@@ -21,6 +21,9 @@ enum State<T> {
     Sent(oneshot::Receiver<Reply>, Decode<T>),
 }
 
+/// The session's thread answers every request, unless it has panicked.
+const LOST: Reply = Reply { error: ErrorCode::CONNECTION_LOSS, record: Vec::new() };
+
 type Decode<T> = Box<dyn FnOnce(Reply) -> Result<T, ClientError> + Send>;
 
 impl<T> Pending<T> {
@@ -52,15 +55,6 @@ impl<T> Pending<T> {
         Self(State::Sent(response, Box::new(decode)))
     }
 
-    /// Whether the response is here, so that [`Self::wait`] returns at once.
-    #[must_use]
-    pub fn is_ready(&self) -> bool {
-        match &self.0 {
-            State::Refused(_) => true,
-            State::Sent(response, _) => !response.is_empty(),
-        }
-    }
-
     /// Waits for the response, but not longer than `time`. Returns `None` if it has not come.
     ///
     /// This must not be called from a tokio task.
@@ -80,10 +74,15 @@ impl<T> Pending<T> {
     pub fn wait(self) -> Result<T, ClientError> {
         match self.0 {
             State::Refused(error) => Err(error),
-            State::Sent(response, decode) => {
-                // The session's thread answers every request, unless it has panicked.
-                let lost = Reply { error: ErrorCode::CONNECTION_LOSS, record: Vec::new() };
-                decode(response.blocking_recv().unwrap_or(lost))
+            State::Sent(mut response, decode) => {
+                // In a pipeline, most responses are here already, and this is much cheaper than preparing to block.
+                if let Ok(reply) = response.try_recv() {
+                    return decode(reply);
+                }
+                if response.is_terminated() {
+                    return decode(LOST);
+                }
+                decode(response.blocking_recv().unwrap_or(LOST))
             }
         }
     }

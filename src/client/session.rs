@@ -31,7 +31,8 @@ use super::{LocalServer, Options, Security, SessionState};
 
 /// A message from a caller to the session's thread.
 pub(super) enum SessionCommand {
-    Request(UnsentRequest),
+    /// They are sent in one write.
+    Requests(Vec<UnsentRequest>),
     Authenticate(AuthInfo),
     /// The sender is dropped when the session has ended.
     Close(oneshot::Sender<()>),
@@ -147,7 +148,7 @@ pub(super) struct SessionThread {
 
 /// The capacity of the queue to the session's thread. Callers block while it is full.
 pub(super) const COMMANDS_MAX: usize = 1024;
-/// The maximum number of requests in flight, and also of requests that wait for a connection.
+/// With this many requests in flight, or waiting for a connection, the thread accepts no commands.
 const REQUESTS_MAX: usize = 4096;
 /// The limit of bytes queued for the socket. Above it, the thread accepts no commands.
 const QUEUED_BYTES_MAX: usize = 4 << 20;
@@ -198,8 +199,8 @@ impl SessionThread {
         // From here on, new commands are refused at once. Those in the queue were sent earlier.
         self.commands.close();
         while let Ok(command) = self.commands.try_recv() {
-            if let SessionCommand::Request(request) = command {
-                self.unsent.push_back(request);
+            if let SessionCommand::Requests(requests) = command {
+                self.unsent.extend(requests);
             }
         }
         self.fail_all();
@@ -277,7 +278,7 @@ impl SessionThread {
             tokio::select! {
                 done = &mut work => return Some(done),
                 command = self.commands.recv(), if self.unsent.len() < REQUESTS_MAX => match command {
-                    Some(SessionCommand::Request(request)) => self.unsent.push_back(request),
+                    Some(SessionCommand::Requests(requests)) => self.unsent.extend(requests),
                     Some(SessionCommand::Authenticate(credentials)) => self.credentials.push(credentials),
                     Some(SessionCommand::Close(done)) => {
                         self.closing = Some(done);
@@ -391,7 +392,9 @@ impl SessionThread {
     /// Carries out a command while there is a connection.
     fn carry_out(&mut self, connection: &mut Connection, command: SessionCommand) {
         match command {
-            SessionCommand::Request(request) => self.send(connection, request),
+            SessionCommand::Requests(requests) => {
+                requests.into_iter().for_each(|request| self.send(connection, request))
+            }
             SessionCommand::Authenticate(credentials) => {
                 connection.queue(|out| put_auth(out, &credentials));
                 self.credentials.push(credentials);

@@ -14,17 +14,17 @@ use zkd_core::wire::proto::{
 
 use super::*;
 
-fn listen() -> TcpListener {
+pub(crate) fn listen() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").expect("a port")
 }
 
-fn options(servers: &[&TcpListener]) -> Options {
+pub(crate) fn options(servers: &[&TcpListener]) -> Options {
     let servers = servers.iter().map(|server| server.local_addr().expect("bound").to_string()).collect::<Vec<_>>();
     Options { session_timeout: Duration::from_secs(20), ..Options::new(servers.join(",").parse().expect("valid")) }
 }
 
 /// A client, and the states that it reports.
-fn start(options: Options) -> (Client, Receiver<KeeperState>) {
+pub(crate) fn start(options: Options) -> (Client, Receiver<KeeperState>) {
     let (events, states) = channel();
     let client = Client::start(options, move |event| {
         // The test may have ended.
@@ -42,7 +42,7 @@ fn read_frame(stream: &mut TcpStream) -> Vec<u8> {
 }
 
 /// Accepts a client and opens its session. A timeout of 0 refuses it.
-fn accept(listener: &TcpListener, timeout_ms: i32) -> TcpStream {
+pub(crate) fn accept(listener: &TcpListener, timeout_ms: i32) -> TcpStream {
     let (mut stream, _) = listener.accept().expect("a client");
     read_frame(&mut stream);
     let mut reply = Vec::new();
@@ -54,10 +54,10 @@ fn accept(listener: &TcpListener, timeout_ms: i32) -> TcpStream {
     stream
 }
 
-/// Reads one request and answers it with success.
+/// Reads one request and answers it with success. If the test has been slow, pings come first.
 fn answer(stream: &mut TcpStream) {
-    let request = read_frame(stream);
-    let xid = i32::from_be_bytes(*request.first_chunk().expect("an xid"));
+    let mut xids = std::iter::repeat_with(|| i32::from_be_bytes(*read_frame(stream).first_chunk().expect("an xid")));
+    let xid = xids.find(|xid| *xid != ReplyHeader::PING_XID).expect("a request");
     let mut reply = Vec::new();
     let frame = start_reply(&mut reply, ReplyHeader { xid, zxid: Zxid(5), error: ErrorCode::OK });
     reply.long(17);

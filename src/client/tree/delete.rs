@@ -133,6 +133,12 @@ impl<'a> Deletion<'a> {
 }
 
 fn delete_together(client: &Client, paths: &[String]) -> Pending<()> {
+    // The audit log names the path of a refused deletion, but not that of a transaction. Only a transaction can delete a chroot.
+    if let [path] = paths
+        && path != "/"
+    {
+        return client.delete(path, -1);
+    }
     let deletions: Vec<_> = paths.iter().rev().map(|path| Op::Delete { path, version: -1 }).collect();
     client.multi(&deletions)
 }

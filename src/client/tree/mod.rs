@@ -4,6 +4,8 @@
 mod delete;
 mod read_ahead;
 mod walk;
+#[cfg(test)]
+mod walk_tests;
 
 pub use delete::{DELETE_BATCH, DeleteError, delete_all};
 pub use read_ahead::ReadAhead;

@@ -24,7 +24,12 @@ impl ReadAhead {
     /// How many znodes may be asked for now.
     #[must_use]
     pub fn limit(&self) -> usize {
-        (RESPONSE_BYTES_MAX / self.recent_bytes.max(1)).clamp(ASKED_MIN, ASKED_MAX)
+        self.limit_within(RESPONSE_BYTES_MAX)
+    }
+
+    /// The same, if their responses should not take more than `bytes`.
+    pub(super) fn limit_within(&self, bytes: usize) -> usize {
+        (bytes / self.recent_bytes.max(1)).clamp(ASKED_MIN, ASKED_MAX)
     }
 
     /// Learns the size of a znode.

@@ -1,20 +1,30 @@
 //! Walks a subtree of a running server.
 //!
 //! The root comes first. After it come a znode's children, sorted by name, then the subtree of the first child, and so on: the
-//! order of `ls -R` in Apache's shell. While one family (the children of one znode) is read, the next ones are prefetched, so
-//! many small families and distant servers do not slow the walk down.
+//! order of `ls -R` in Apache's shell.
+//!
+//! The walk works in rounds. Each round sends the requests that come first in that order, for as many families (the children of
+//! one znode) as fit. Its responses reveal further families, which the next round reads, even if the caller has not come to
+//! their parents yet. So the number of round trips depends on the number of znodes, and hardly on the shape of the tree.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 
+use zkd_core::wire::path::is_inside;
 use zkd_core::wire::proto::{ErrorCode, Stat};
 
 use super::{ReadAhead, child_path};
 use crate::{Client, ClientError, Pending, Watch};
 
-/// How many families are read ahead.
-const FAMILIES_AHEAD: usize = 64;
+/// No znodes are read ahead while those that wait for the caller take this much memory.
+const BUFFER_BYTES_MAX: usize = 24 << 20;
+/// The memory of a buffered znode besides its path and its data, roughly.
+const ZNODE_BYTES: usize = 256;
+/// How much data one round reads of later families. Each level of the tree can leave that much in the buffer.
+const ROUND_AHEAD_BYTES: usize = 2 << 20;
+/// How far the walk reads ahead, in full rounds. Znodes that are needed much later would only fill the buffer.
+const ROUNDS_AHEAD: usize = 4;
 /// A longer list of names would take much memory, so it is read only when its turn comes.
-const LIST_AHEAD_MAX: i32 = 10_000;
+const LIST_AHEAD_MAX: usize = 10_000;
 
 /// What a walk reads of each znode.
 pub trait ZnodeReader {
@@ -23,7 +33,7 @@ pub trait ZnodeReader {
     /// What they return.
     type Znode;
 
-    /// Sends the requests.
+    /// Sends the requests. It must not wait for a response, because the requests of a round leave together.
     fn ask(&self, client: &Client, path: &str) -> Self::Asked;
 
     /// Waits for the responses. `None`: there is no such znode.
@@ -83,30 +93,38 @@ pub struct ListError {
 
 /// A walk through a subtree. Znodes that are deleted meanwhile are left out, so it is empty if the root does not exist.
 ///
-/// The children of a znode are asked for only after that znode was returned. So the caller can look at their number first, and
-/// the server carries out the caller's own requests for that znode before it lists them.
+/// The children of the root are asked for only after the root was returned, and so are those of a znode that cannot be read or
+/// listed. The server therefore carries out the caller's own requests for such a znode first, which may change its ACL.
 pub struct TreeWalk<'a, R: ZnodeReader> {
     client: &'a Client,
+    /// The same session. It collects the requests of a round.
+    round: Client,
     reader: R,
     root: String,
     /// Names of children of `/` that are left out.
     left_out: &'a [&'a str],
-    /// The last one is read now, and those before it later.
+    /// The last one is returned now, and those before it later.
     families: Vec<Family<R>>,
+    /// The families before this index have no requests in flight.
+    first_busy: usize,
     read_ahead: ReadAhead,
-    /// The number of znodes in all [`Family::asked`].
-    asked: usize,
+    /// The memory of all [`Family::read`].
+    buffered_bytes: usize,
+    /// The znodes whose descendants are left out.
+    skipped: HashSet<String>,
 }
 
 /// The children of a znode.
 struct Family<R: ZnodeReader> {
     parent: String,
-    /// Whether its names may be asked for before its turn.
-    is_small: bool,
+    /// The expected number of children. `None` if their names may not be asked for before the family's turn.
+    size: Option<usize>,
     names: Names,
     /// Those that were asked for, in order.
     asked: VecDeque<(String, R::Asked)>,
-    /// The children of those that were read and have some.
+    /// Those that wait for the caller.
+    read: VecDeque<WalkedZnode<R::Znode>>,
+    /// The families of those that were read. They move to [`TreeWalk::families`] when all are read.
     below: Vec<Self>,
 }
 
@@ -115,18 +133,27 @@ enum Names {
     Asked(Pending<(Vec<String>, Stat)>),
     /// The names that were not asked for yet.
     Known(std::vec::IntoIter<String>),
-    /// This is reported when the family's turn comes.
     Failed(ClientError),
 }
 
 impl<'a, R: ZnodeReader> TreeWalk<'a, R> {
     /// Begins a walk at `root`.
     pub fn new(client: &'a Client, root: &str, reader: R) -> Self {
-        let mut first = Family::new(String::new(), true);
+        let mut first = Family::new(String::new(), None);
         first.names = Names::Known(Vec::new().into_iter());
         first.asked.push_back((root.to_owned(), reader.ask(client, root)));
-        let (root, read_ahead) = (root.to_owned(), ReadAhead::default());
-        Self { client, reader, root, left_out: &[], families: vec![first], read_ahead, asked: 1 }
+        Self {
+            client,
+            round: client.collecting(),
+            reader,
+            root: root.to_owned(),
+            left_out: &[],
+            families: vec![first],
+            first_busy: 0,
+            read_ahead: ReadAhead::default(),
+            buffered_bytes: 0,
+            skipped: HashSet::new(),
+        }
     }
 
     /// Leaves out the children of `/` that have these names, and all below them.
@@ -137,36 +164,119 @@ impl<'a, R: ZnodeReader> TreeWalk<'a, R> {
 
     /// Leaves out what is below the znode that the walk has just returned.
     pub fn skip_below(&mut self, path: &str) {
-        if let Some(family) = self.families.last_mut() {
-            family.below.pop_if(|below| below.parent == path);
+        self.skipped.insert(path.to_owned());
+    }
+
+    /// Drops the families whose turn has come, if they are below a skipped znode. Some of them may have been read ahead.
+    fn drop_skipped(&mut self) {
+        while let Some(top) = self.families.last().and_then(|family| self.skipped.take(&family.parent)) {
+            while let Some(family) = self.families.pop_if(|family| is_inside(&family.parent, &top)) {
+                self.buffered_bytes -= family.read.iter().map(Self::bytes_of).sum::<usize>();
+            }
         }
     }
 
-    /// Asks for znodes whose turn comes soon. One half of them may belong to the current family, and one half to the next ones.
+    /// Sends the requests of the next round.
     fn ask(&mut self) {
-        let Self { client, reader, left_out, .. } = self;
-        let half = self.read_ahead.limit() / 2;
+        let has_room = self.buffered_bytes < BUFFER_BYTES_MAX;
         let Some((current, later)) = self.families.split_last_mut() else { return };
-        if current.asked.is_empty() {
-            current.wait_for_names(client, left_out);
+        self.first_busy = self.first_busy.min(later.len());
+        let mut used = 0;
+        if has_room || current.read.is_empty() {
+            used = current.ask(&self.round, &self.reader, self.read_ahead.limit() / 2);
         }
-        // Requests that are sent together share a system call.
-        if current.asked.len() > half / 2 {
-            return;
-        }
-        self.asked += current.ask(client, reader, half - current.asked.len());
-        let mut free = half.saturating_sub(self.asked - current.asked.len());
-        for family in current.below.iter_mut().chain(later.iter_mut().rev()).take(FAMILIES_AHEAD) {
-            if free < half / 2 {
+        // The families below the current one come first, and are not in `later` until it is read.
+        let reads_later = has_room && !current.has_names_left();
+        let limit = if reads_later { self.read_ahead.limit_within(ROUND_AHEAD_BYTES) } else { 0 };
+        let mut waiting = 0;
+        for (index, family) in later.iter_mut().enumerate().rev() {
+            if used >= limit || waiting >= limit * ROUNDS_AHEAD {
                 break;
             }
-            if family.is_small {
-                family.poll_names(client, left_out);
-                let count = family.ask(client, reader, free);
-                free -= count;
-                self.asked += count;
+            waiting += family.read.len().max(1);
+            if family.size.is_some() && !family.is_read() {
+                used += family.ask(&self.round, &self.reader, limit - used);
+                self.first_busy = self.first_busy.min(index);
             }
         }
+        self.round.send_collected();
+    }
+
+    /// Waits for the responses of the last round.
+    fn receive(&mut self) {
+        let mut busy = self.families.split_off(self.first_busy.min(self.families.len()));
+        // Without a server, each further request would wait for its own timeout before the caller learns of the first failure.
+        let is_complete = busy
+            .iter_mut()
+            .rev()
+            .enumerate()
+            .all(|(place, family)| self.receive_names(family, place == 0) && self.receive_znodes(family));
+        for mut family in busy {
+            if family.is_read() {
+                self.families.extend(family.below.drain(..).rev());
+            }
+            self.families.push(family);
+        }
+        if is_complete {
+            self.first_busy = self.families.len();
+        }
+    }
+
+    /// Returns false if the connection is lost.
+    fn receive_names(&self, family: &mut Family<R>, is_current: bool) -> bool {
+        let response = match std::mem::replace(&mut family.names, Names::Unknown) {
+            Names::Asked(response) => response,
+            other => {
+                family.names = other;
+                return true;
+            }
+        };
+        let names = self.client.wait_or_repeat(response, || self.client.get_children(&family.parent, Watch::No));
+        let is_lost = names.as_ref().is_err_and(ClientError::is_connection_lost);
+        match names {
+            Ok((mut names, _)) => {
+                if family.parent == "/" {
+                    names.retain(|name| !self.left_out.contains(&name.as_str()));
+                }
+                family.names = Names::Known(names.into_iter());
+            }
+            // It was deleted meanwhile.
+            Err(error) if error.is(ErrorCode::NO_NODE) => family.names = Names::Known(Vec::new().into_iter()),
+            Err(error) if family.size.is_none() || is_current && is_lost => family.names = Names::Failed(error),
+            // The request may have come before the caller's change of the ACL, so it is repeated in the family's turn.
+            Err(_) => family.size = None,
+        }
+        !is_lost
+    }
+
+    /// Returns false if the connection is lost.
+    fn receive_znodes(&mut self, family: &mut Family<R>) -> bool {
+        while let Some((path, asked)) = family.asked.pop_front() {
+            let Some(znode) = self.reader.wait(self.client, &path, asked).transpose() else { continue };
+            let mut num_children = None;
+            if let Ok(znode) = &znode {
+                self.read_ahead.learn(R::data_bytes(znode));
+                num_children = usize::try_from(R::stat(znode).num_children).ok();
+            }
+            if path == self.root {
+                // The root is always listed, so that a caller who may not do that is told.
+                family.below.push(Family::new(path.clone(), None));
+            } else if num_children != Some(0) {
+                family.below.push(Family::new(path.clone(), num_children.filter(|count| *count <= LIST_AHEAD_MAX)));
+            }
+            let is_lost = znode.as_ref().is_err_and(ClientError::is_connection_lost);
+            let walked = WalkedZnode { path, znode };
+            self.buffered_bytes += Self::bytes_of(&walked);
+            family.read.push_back(walked);
+            if is_lost {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn bytes_of(walked: &WalkedZnode<R::Znode>) -> usize {
+        ZNODE_BYTES + walked.path.len() + walked.znode.as_ref().map_or(0, R::data_bytes)
     }
 }
 
@@ -175,80 +285,60 @@ impl<R: ZnodeReader> Iterator for TreeWalk<'_, R> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            self.ask();
             let family = self.families.last_mut()?;
-            let Some((path, asked)) = family.asked.pop_front() else {
-                let Family { parent, names, below, .. } = self.families.pop()?;
-                if let Names::Failed(cause) = names {
-                    return Some(Err(ListError { parent, cause }));
-                }
-                self.families.extend(below.into_iter().rev());
+            if let Some(walked) = family.read.pop_front() {
+                self.buffered_bytes -= Self::bytes_of(&walked);
+                return Some(Ok(walked));
+            }
+            if !family.is_read() {
+                self.receive();
+                // The server works on this round while the caller takes the znodes of the last one.
+                self.ask();
                 continue;
-            };
-            self.asked -= 1;
-            let Some(znode) = self.reader.wait(self.client, &path, asked).transpose() else { continue };
-            let mut num_children = None;
-            if let Ok(znode) = &znode {
-                self.read_ahead.learn(R::data_bytes(znode));
-                num_children = Some(R::stat(znode).num_children);
             }
-            // The root is always listed, so that a caller who may not do that is told.
-            if num_children != Some(0) || path == self.root {
-                let is_small = num_children.is_some_and(|count| count <= LIST_AHEAD_MAX);
-                family.below.push(Family::new(path.clone(), is_small));
+            if let Some(Family { parent, names: Names::Failed(cause), .. }) = self.families.pop() {
+                return Some(Err(ListError { parent, cause }));
             }
-            return Some(Ok(WalkedZnode { path, znode }));
+            self.drop_skipped();
         }
     }
 }
 
 impl<R: ZnodeReader> Family<R> {
-    const fn new(parent: String, is_small: bool) -> Self {
-        Self { parent, is_small, names: Names::Unknown, asked: VecDeque::new(), below: Vec::new() }
+    const fn new(parent: String, size: Option<usize>) -> Self {
+        Self { parent, size, names: Names::Unknown, asked: VecDeque::new(), read: VecDeque::new(), below: Vec::new() }
     }
 
-    /// Asks for up to `count` more znodes. Returns how many.
-    fn ask(&mut self, client: &Client, reader: &R, count: usize) -> usize {
-        let Names::Known(names) = &mut self.names else { return 0 };
-        let before = self.asked.len();
-        for name in names.take(count) {
-            let path = child_path(&self.parent, &name);
-            let asked = reader.ask(client, &path);
-            self.asked.push_back((path, asked));
-        }
-        self.asked.len() - before
+    fn has_names_left(&self) -> bool {
+        matches!(&self.names, Names::Known(names) if names.len() > 0)
     }
 
-    /// Asks for the names, or takes them if they are here. Does not wait.
-    fn poll_names(&mut self, client: &Client, left_out: &[&str]) {
+    /// Whether the server has responded to all that this family needs.
+    fn is_read(&self) -> bool {
         match &self.names {
-            Names::Unknown => self.names = Names::Asked(client.get_children(&self.parent, Watch::No)),
-            Names::Asked(response) if response.is_ready() => self.wait_for_names(client, left_out),
-            Names::Asked(_) | Names::Known(_) | Names::Failed(_) => {}
+            Names::Unknown | Names::Asked(_) => false,
+            Names::Known(_) => !self.has_names_left() && self.asked.is_empty(),
+            Names::Failed(_) => true,
         }
     }
 
-    fn wait_for_names(&mut self, client: &Client, left_out: &[&str]) {
-        let ask = || client.get_children(&self.parent, Watch::No);
-        let response = match std::mem::replace(&mut self.names, Names::Unknown) {
-            Names::Unknown => ask(),
-            Names::Asked(response) => response,
-            settled @ (Names::Known(_) | Names::Failed(_)) => {
-                self.names = settled;
-                return;
+    /// Asks for the names, or for znodes until `limit` are in flight. Returns the number of znodes that those requests are about.
+    fn ask(&mut self, client: &Client, reader: &R, limit: usize) -> usize {
+        match &mut self.names {
+            Names::Unknown => {
+                self.names = Names::Asked(client.get_children(&self.parent, Watch::No));
+                self.size.unwrap_or(1)
             }
-        };
-        self.names = match client.wait_or_repeat(response, ask) {
-            Ok((mut names, _)) => {
-                if self.parent == "/" {
-                    names.retain(|name| !left_out.contains(&name.as_str()));
+            Names::Known(names) => {
+                for name in names.take(limit.saturating_sub(self.asked.len())) {
+                    let path = child_path(&self.parent, &name);
+                    let asked = reader.ask(client, &path);
+                    self.asked.push_back((path, asked));
                 }
-                Names::Known(names.into_iter())
+                self.asked.len()
             }
-            // It was deleted meanwhile.
-            Err(error) if error.is(ErrorCode::NO_NODE) => Names::Known(Vec::new().into_iter()),
-            Err(error) => Names::Failed(error),
-        };
+            Names::Asked(_) | Names::Failed(_) => 0,
+        }
     }
 }
 
