@@ -1,15 +1,17 @@
-//! Counts and deletes a znode with everything below it. The znodes are found in the tree, a few at a time, and deleted as a client.
+//! Counts and deletes a znode with everything below it. The znodes are deleted as a client, by the code that the tools use.
+//!
+//! They are found in the tree, a few at a time, and not by the tools' `TreeWalk`. That holds all names of a znode's children, which
+//! here would take the server's own memory, and would list them again in each step of a deletion.
 
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use serde_json::json;
 use tokio::task::yield_now;
-use zkd_client::{Client, ClientError};
+use zkd_client::tree::{DeleteError, delete_all};
 use zkd_core::database::pipeline::Database;
 use zkd_core::database::tree::{ZnodeOwner, ZnodeRef};
 use zkd_core::wire::path::{RESERVED, ancestors, covers};
-use zkd_core::wire::proto::ErrorCode;
 
 use super::super::super::path_reader::PathReader;
 use super::super::super::view::ServerView;
@@ -73,11 +75,15 @@ pub(in super::super) async fn delete(HttpCall { admin, route, visitor, request }
     let outcome: ApiResult<bool> = async {
         while began.elapsed() < STEP_TIME {
             let paths = next_batch(&view.database.read(), &reader, &top.path, newest)?;
-            let is_last = paths.last().is_none_or(|last| *last == top.path);
-            let (count, failure) = visitor.with_client(view, move |client| Ok(delete_all(client, &paths))).await?;
-            deleted += count;
-            if let Some(failure) = failure {
-                return Err(failure.into());
+            let is_last = paths.first().is_none_or(|first| *first == top.path);
+            let count = paths.len();
+            // Each znode has its own request, so that one refusal does not keep the others.
+            match visitor.with_client(view, move |client| Ok(delete_all(client, &paths, 1, || true))).await? {
+                Ok(()) => deleted += count,
+                Err(DeleteError { deleted: some, cause }) => {
+                    deleted += some;
+                    return cause.map_or(Ok(false), |cause| Err(cause.into()));
+                }
             }
             if is_last {
                 return Ok(true);
@@ -125,7 +131,7 @@ fn check_listable(database: &Database, reader: &PathReader, path: &str) -> ApiRe
     if reader.may_list(database, path) { Ok(()) } else { Err(ApiError::not_permitted(&reader.shorten(database, path))) }
 }
 
-/// The paths to delete next, in that order. There are none if the subtree is gone.
+/// The paths to delete next, parents before their children. There are none if the subtree is gone.
 fn next_batch(database: &Database, reader: &PathReader, top: &str, newest: i64) -> ApiResult<Vec<String>> {
     let (mut paths, mut bytes) = (Vec::<String>::new(), 0);
     for znode in find_top(database, top)?.into_iter().flat_map(ZnodeRef::bottom_up).take(BATCH) {
@@ -144,13 +150,6 @@ fn next_batch(database: &Database, reader: &PathReader, top: &str, newest: i64) 
             break;
         }
     }
+    paths.reverse();
     Ok(paths)
-}
-
-/// Returns how many znodes it has deleted, and the first failure.
-fn delete_all(client: &Client, paths: &[String]) -> (usize, Option<ClientError>) {
-    let sent: Vec<_> = paths.iter().map(|path| client.delete(path, -1)).collect();
-    let errors: Vec<_> = sent.into_iter().filter_map(|response| response.wait().err()).collect();
-    // Another client may delete some in the meantime.
-    (paths.len() - errors.len(), errors.into_iter().find(|error| !error.is(ErrorCode::NO_NODE)))
 }
