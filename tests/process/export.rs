@@ -177,6 +177,28 @@ fn conflicts_are_refused_skipped_or_replaced() {
 }
 
 #[test]
+fn znodes_below_a_missing_parent_are_compared_in_the_order_of_the_file() {
+    let server = Server::standalone("");
+    let client = client(&server);
+    for path in ["/app", "/app/old"] {
+        client.create(path, None, CreateMode::Persistent).wait().expect("created");
+    }
+    // More than are read ahead, so that the import knows of the missing parent when it comes to the later ones.
+    let mut paths = vec!["/new".to_owned()];
+    paths.extend(
+        (0..1500).flat_map(|number| [format!("/new/{number}"), format!("/old/{number}"), format!("/new/{number}/a")]),
+    );
+    let lines: String = paths.iter().map(|path| format!("{{\"path\":\"{path}\"}}\n")).collect();
+    let file = ImportFile::new(format!("{{\"path\":\"/old\"}}\n{lines}"));
+    let import = ["import", &file.name(), "--server", &address(&server), "--to", "/app"];
+    let diff = [&import[..], &["--diff"]].concat();
+    let expected: String = paths.iter().map(|path| format!("create       /app{path}\n")).collect();
+    assert_eq!(text(&zkd(&diff).stdout), expected);
+    succeed(&import);
+    assert_eq!(succeed(&diff), "");
+}
+
+#[test]
 fn a_wrong_file_is_refused_before_anything_is_written() {
     let server = Server::standalone("");
     let to = address(&server);

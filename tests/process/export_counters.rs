@@ -50,6 +50,28 @@ fn a_queue_goes_on_with_its_numbers_after_an_import_through_a_follower() {
 }
 
 #[test]
+fn new_and_existing_parents_get_their_sequence_numbers() {
+    let server = Server::standalone("");
+    let client = client(&server);
+    for path in ["/app", "/app/old"] {
+        client.create(path, None, CreateMode::Persistent).wait().expect("created");
+    }
+    let lines = [
+        r#"{"path":"/","next_sequence":3}"#,
+        r#"{"path":"/exact","next_sequence":1}"#,
+        r#"{"path":"/gap","next_sequence":2}"#,
+        r#"{"path":"/old","next_sequence":5}"#,
+        r#"{"path":"/exact/a","version":1}"#,
+        r#"{"path":"/gap/a"}"#,
+    ];
+    let (file, address) = (ImportFile::new(lines.join("\n")), address(&server));
+    for root in ["/app", "/new"] {
+        succeed(&["import", &file.name(), "--server", &address, "--to", root]);
+        assert_eq!(znodes(&succeed(&["export", &address, root]))[..lines.len()], lines, "{root}");
+    }
+}
+
+#[test]
 fn counters_are_raised_below_a_chroot_and_in_spite_of_strict_acls() {
     let server = Server::standalone("");
     client(&server).create("/chroot", None, CreateMode::Persistent).wait().expect("created");

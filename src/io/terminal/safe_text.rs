@@ -27,7 +27,17 @@ impl fmt::Display for SafeLines<'_> {
     }
 }
 
+/// Whether text has only the characters from the space to `~`. Most does, and this is much faster than decoding each character.
+#[must_use]
+pub fn is_printable_ascii(text: &str) -> bool {
+    // Without an early exit, the compiler checks many bytes at once.
+    text.bytes().fold(true, |is_printable, byte| is_printable & matches!(byte, b' '..=b'~'))
+}
+
 fn write_escaped(f: &mut fmt::Formatter<'_>, text: &str, is_escaped: impl Fn(char) -> bool) -> fmt::Result {
+    if is_printable_ascii(text) {
+        return f.write_str(text);
+    }
     let mut plain_from = 0;
     for (at, c) in text.char_indices().filter(|(_, c)| is_escaped(*c)) {
         f.write_str(&text[plain_from..at])?;
@@ -86,7 +96,7 @@ pub fn json_document(value: &impl Serialize) -> serde_json::Result<String> {
 /// Escapes the harmful characters that JSON itself allows, and adds a line end. They can only be inside strings.
 fn finish_json(mut json: String) -> String {
     let is_escaped = |c: char| c > '~' && is_harmful(c);
-    if json.contains(is_escaped) {
+    if !is_printable_ascii(&json) && json.contains(is_escaped) {
         let mut escaped = String::with_capacity(json.len() + 8);
         for c in json.chars() {
             let _infallible = match is_escaped(c) {

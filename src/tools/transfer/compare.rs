@@ -62,6 +62,21 @@ pub(super) struct ImportTarget<'a> {
     pub(super) identities: &'a SessionIdentities,
 }
 
+/// Fills `survey.steps` without reading the file, if the whole subtree is new and no ACL gets in the way. Otherwise returns `None`.
+///
+/// # Errors
+/// If the server does not respond.
+pub(super) fn plan_new_subtree(survey: &mut Survey, target: &ImportTarget<'_>) -> anyhow::Result<Option<Counts>> {
+    if survey.has_strict_acls || exists(target.client, target.root)? {
+        return Ok(None);
+    }
+    for steps in survey.steps.iter_mut().filter(|steps| steps.has(Steps::IS_ZNODE)) {
+        steps.reset();
+        steps.add(Steps::CREATE);
+    }
+    Ok(Some(Counts { missing: survey.znodes, ..Counts::default() }))
+}
+
 /// Compares all znodes and fills `survey.steps`. `report` gets each difference with the path on the server.
 ///
 /// # Errors
@@ -78,8 +93,7 @@ pub(super) fn compare(
     // If the whole subtree is new, there is nothing to read.
     let root_exists = exists(client, root)?;
     survey.steps.iter_mut().for_each(Steps::reset);
-    let mut comparison =
-        ImportComparison { target, steps: &mut survey.steps, on_conflict, report, counts: Counts::default() };
+    let mut comparison = ImportComparison { target, survey, on_conflict, report, counts: Counts::default() };
     let mut read_ahead = ReadAhead::default();
     let mut asked: VecDeque<Compared> = VecDeque::new();
     file.each_znode(identities, |index, znode| {
@@ -91,20 +105,27 @@ pub(super) fn compare(
         }
         while asked.len() >= read_ahead.limit() {
             if let Some(compared) = asked.pop_front() {
-                read_ahead.learn(comparison.finish(compared)?);
+                comparison.finish(compared, &mut read_ahead)?;
             }
+        }
+        let survey = &mut *comparison.survey;
+        let is_missing = survey.parent_of(&znode.path).is_some_and(|parent| survey.steps[parent].has(Steps::CREATE));
+        if is_missing {
+            // Its children need to know that now. It still waits for its turn, so that differences are reported in order.
+            survey.steps[index].add(Steps::CREATE);
         }
         asked.push_back(Compared {
             index,
             data: znode.data.map(Cow::into_owned),
             acl: znode.acl.map(|acl| acl.into_iter().map(owned).collect()),
             counters: znode.counters,
-            asked: AskedZnode::ask(client, path),
+            asked: (!is_missing).then(|| AskedZnode::ask(client, path.clone())),
+            path,
         });
         Ok(())
     })?;
     for compared in asked {
-        comparison.finish(compared)?;
+        comparison.finish(compared, &mut read_ahead)?;
     }
     Ok(comparison.counts)
 }
@@ -115,41 +136,43 @@ struct Compared {
     data: Option<Vec<u8>>,
     acl: Option<Vec<Acl<'static>>>,
     counters: Counters,
-    asked: AskedZnode,
+    /// `None` if the server lacks its parent.
+    asked: Option<AskedZnode>,
+    path: String,
 }
 
 struct ImportComparison<'a> {
     target: &'a ImportTarget<'a>,
-    steps: &'a mut [Steps],
+    survey: &'a mut Survey,
     on_conflict: OnConflict,
     report: &'a mut dyn FnMut(&str, &Difference) -> anyhow::Result<()>,
     counts: Counts,
 }
 
 impl ImportComparison<'_> {
-    /// Waits for the server's znode. Returns how many bytes its data has.
-    fn finish(&mut self, compared: Compared) -> anyhow::Result<usize> {
-        let Compared { index, data, acl, counters, asked } = compared;
-        let path = asked.path.clone();
+    /// Waits for the server's znode.
+    fn finish(&mut self, compared: Compared, read_ahead: &mut ReadAhead) -> anyhow::Result<()> {
+        let Compared { index, data, acl, counters, asked, path } = compared;
         let client = self.target.client;
-        let mut bytes = 0;
-        let differences = match asked.wait(client) {
+        // The file's data waits in memory too.
+        let mut bytes = data.as_ref().map_or(0, Vec::len);
+        let differences = match asked.map_or(Ok(None), |asked| asked.wait(client)) {
             Ok(None) => vec![Difference::Missing],
             Ok(Some(live)) if live.stat.ephemeral_owner != 0 => vec![Difference::Ephemeral],
             Ok(Some(live)) => {
-                bytes = live.data.as_ref().map_or(0, Vec::len);
+                bytes = bytes.max(live.data.as_ref().map_or(0, Vec::len));
                 let differences = differences(&live, data.as_deref(), acl.as_deref());
                 if differences.is_empty() && has_import_entry(&live.acl) {
                     // An import like this one was interrupted before it has set the ACL.
-                    self.steps[index].add(Steps::SET_ACL);
+                    self.survey.steps[index].add(Steps::SET_ACL);
                 }
                 differences
             }
             Err(error) if error.is(ErrorCode::NO_AUTH) => vec![Difference::Unreadable],
             Err(error) => return Err(explain(client, error)),
         };
-        self.decide(index, &path, acl.as_deref(), counters, &differences)?;
-        Ok(bytes)
+        read_ahead.learn(bytes);
+        self.decide(index, &path, acl.as_deref(), counters, &differences)
     }
 
     fn decide(
@@ -160,7 +183,7 @@ impl ImportComparison<'_> {
         counters: Counters,
         differences: &[Difference],
     ) -> anyhow::Result<()> {
-        let steps = &mut self.steps[index];
+        let steps = &mut self.survey.steps[index];
         match differences {
             [] => self.counts.same += 1,
             [Difference::Missing] => {

@@ -8,7 +8,7 @@ use std::collections::{HashMap, VecDeque};
 
 use zkd_client::tree::{ReadAhead, child_path};
 use zkd_client::{Client, ClientError, Op, Pending, Watch};
-use zkd_core::wire::path::{RAISE_COUNTER, split};
+use zkd_core::wire::path::RAISE_COUNTER;
 use zkd_core::wire::proto::{ErrorCode, Stat};
 use zkd_io::terminal::interrupt::Interrupt;
 
@@ -70,8 +70,7 @@ pub(super) fn first_with_lower_counters(
     let mut new_children: HashMap<usize, i32> = HashMap::new();
     file.each_znode(target.identities, |index, znode| {
         if survey.steps[index].has(Steps::CREATE)
-            && let Some((parent, _)) = split(&znode.path).filter(|_| znode.path != "/")
-            && let Some(parent) = survey.index_of(parent)
+            && let Some(parent) = survey.parent_of(&znode.path)
         {
             *new_children.entry(parent).or_default() += 1;
         }
@@ -124,17 +123,16 @@ pub(super) fn raise_counters(
     interrupt: &Interrupt,
     result: &mut RaisedCounters,
 ) -> anyhow::Result<()> {
-    if survey.znodes_with_counters == 0 {
+    let is_wanted = |index| survey.may_lack_counters(index);
+    let count = (0..survey.steps.len()).filter(|index| is_wanted(*index)).count();
+    if count == 0 {
         return Ok(());
     }
     let client = target.client;
-    let mut progress = Progress::start("setting versions", Unit::Znodes, Some(survey.znodes_with_counters));
+    let mut progress = Progress::start("setting versions", Unit::Znodes, Some(count as u64));
     let mut raiser = Raiser { client, sent: VecDeque::new(), read_ahead: ReadAhead::default(), result };
     let mut asked = VecDeque::new();
-    file.each_znode(target.identities, |index, znode| {
-        if znode.counters == Counters::default() {
-            return Ok(());
-        }
+    file.each_wanted_znode(target.identities, is_wanted, |index, znode| {
         interrupt.check()?;
         progress.add(1);
         let wanted = wanted_counters(&znode, survey.steps[index]);

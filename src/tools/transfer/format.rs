@@ -26,7 +26,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use zkd_core::database::tree::TTL_MAX_MS;
 use zkd_core::wire::proto::{Acl, Perms, Stat};
-use zkd_io::terminal::safe_text::json_line;
+use zkd_io::terminal::safe_text::{is_printable_ascii, json_line};
 
 use super::objects::VALUES_MAX;
 use crate::common::acl_text;
@@ -247,7 +247,7 @@ fn write_line(line: &impl Serialize, out: &mut impl Write) -> io::Result<()> {
 pub(super) fn readable_text(data: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(data).ok()?;
     let is_readable = |letter: char| !letter.is_control() || matches!(letter, '\n' | '\r' | '\t');
-    text.chars().all(is_readable).then_some(text)
+    (is_printable_ascii(text) || text.chars().all(is_readable)).then_some(text)
 }
 
 impl<'a> ExportLine<'a> {

@@ -14,7 +14,7 @@ use zkd_io::terminal::interrupt::{Interrupt, is_interrupted};
 use zkd_io::terminal::safe_text::{Safe, ShortData, json_line};
 use zkd_io::terminal::{INVOCATION_ERROR, print_error_line, report_error};
 
-use super::compare::{Counts, Difference, ImportTarget, OnConflict, compare};
+use super::compare::{Counts, Difference, ImportTarget, OnConflict, compare, plan_new_subtree};
 use super::connect::{connect, connect_without_chroot};
 use super::counters::{can_raise_counters, first_with_lower_counters};
 use super::export::is_closed_pipe;
@@ -260,6 +260,9 @@ impl Import<'_> {
 
     /// Compares the file with the server, and refuses conflicts if the user wants that.
     fn compare(&mut self) -> anyhow::Result<Counts> {
+        if let Some(counts) = plan_new_subtree(&mut self.survey, &self.target)? {
+            return Ok(counts);
+        }
         let (mut conflicts, mut last) = (Vec::new(), String::new());
         let mut count = 0u64;
         let on_conflict = self.args.on_conflict;

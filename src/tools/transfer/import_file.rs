@@ -98,11 +98,24 @@ impl ImportFile {
     pub(super) fn each_znode(
         &mut self,
         identities: &SessionIdentities,
+        each: impl FnMut(usize, ExportedZnode<'_>) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        self.each_wanted_znode(identities, |_| true, each)
+    }
+
+    /// Like [`Self::each_znode`], but objects whose index is not wanted are not even parsed.
+    pub(super) fn each_wanted_znode(
+        &mut self,
+        identities: &SessionIdentities,
+        is_wanted: impl Fn(usize) -> bool,
         mut each: impl FnMut(usize, ExportedZnode<'_>) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let (name, mut count) = (self.name.clone(), 0);
         self.each_object(|place, object| {
             count += 1;
+            if !is_wanted(count - 1) {
+                return Ok(());
+            }
             match ExportLine::parse(object).map_err(|error| fault_at(&name, place, &error.into()))? {
                 ExportLine::Znode(znode) => {
                     each(count - 1, checked(znode, identities).map_err(|error| fault_at(&name, place, &error))?)

@@ -22,7 +22,7 @@ pub(super) struct LiveZnode {
 
 /// A znode that a server was asked for.
 pub(super) struct AskedZnode {
-    pub(super) path: String,
+    path: String,
     data: Pending<(Option<Vec<u8>>, Stat)>,
     acl: Pending<(Vec<Acl<'static>>, Stat)>,
     with_owner: bool,

@@ -40,7 +40,7 @@ fn path_below(root: &str, path: &str) -> String {
     match (root, path) {
         (root, "/") => root.to_owned(),
         ("/", path) => path.to_owned(),
-        (root, path) => format!("{root}{path}"),
+        (root, path) => [root, path].concat(),
     }
 }
 

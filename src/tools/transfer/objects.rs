@@ -5,6 +5,7 @@ use std::fmt;
 use std::io::BufRead;
 
 use anyhow::{Context, bail, ensure};
+use memchr::memchr3;
 
 /// The longest object: twice the longest request of a client. The largest znode of a server with the default settings needs 1.4 MB.
 const OBJECT_BYTES_MAX: usize = 128 << 20;
@@ -75,29 +76,21 @@ struct ObjectSplitter {
 impl ObjectSplitter {
     /// Reads up to the end of an object. Returns how many bytes it has used, and whether the object has ended.
     fn take(&mut self, bytes: &[u8]) -> anyhow::Result<(usize, bool)> {
-        let mut used = 0;
-        while let Some(&byte) = bytes.get(used) {
-            // Only a new object begins at the start of a line, so the one before it lacks its end.
-            if byte == b'{' && self.object.ends_with(b"\n") {
-                return Ok((used, true));
-            }
-            let count = match self.is_in_string && !self.is_escaped {
-                true => bytes[used..].iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | b'\n')).count().max(1),
-                false => 1,
-            };
-            let is_complete = match self.depth {
-                0 => self.between_objects(byte).map(|()| false)?,
-                _ => self.in_object(&bytes[used..used + count])?,
-            };
-            used += count;
-            if byte == b'\n' {
-                self.next = ObjectPlace { line: self.next.line.saturating_add(1), earlier_in_line: 0 };
-            }
-            if is_complete {
-                return Ok((used, true));
-            }
+        let mut start = 0;
+        while self.depth == 0 {
+            let Some(&byte) = bytes.get(start) else { return Ok((start, false)) };
+            self.between_objects(byte)?;
+            start += 1;
         }
-        Ok((used, false))
+        let (count, is_complete) = self.in_object(&bytes[start..]);
+        ensure!(self.values <= VALUES_MAX, "it has more than {VALUES_MAX} values");
+        ensure!(self.object.len() + count <= OBJECT_BYTES_MAX, "it is longer than {OBJECT_BYTES_MAX} bytes");
+        self.object.extend_from_slice(&bytes[start..start + count]);
+        Ok((start + count, is_complete))
+    }
+
+    const fn begin_line(&mut self) {
+        self.next = ObjectPlace { line: self.next.line.saturating_add(1), earlier_in_line: 0 };
     }
 
     fn between_objects(&mut self, byte: u8) -> anyhow::Result<()> {
@@ -110,6 +103,7 @@ impl ObjectSplitter {
             }
             (b'[', false) | (b']', true) => self.is_in_array = !self.is_in_array,
             (b',', true) => {}
+            (b'\n', _) => self.begin_line(),
             _ if byte.is_ascii_whitespace() => {}
             _ => bail!(
                 "expected a JSON object such as {{\"path\":\"/\",\"data\":\"text\"}}; zkd import reads the JSON Lines that zkd \
@@ -119,23 +113,70 @@ impl ObjectSplitter {
         Ok(())
     }
 
-    /// Appends a byte, or several ordinary bytes of a string. Returns whether the object has ended.
-    fn in_object(&mut self, bytes: &[u8]) -> anyhow::Result<bool> {
-        ensure!(self.object.len() + bytes.len() <= OBJECT_BYTES_MAX, "it is longer than {OBJECT_BYTES_MAX} bytes");
-        self.object.extend_from_slice(bytes);
-        let is_escaped = std::mem::take(&mut self.is_escaped);
-        match (bytes, self.is_in_string) {
-            // A string cannot continue in the next line.
-            (b"\n", true) => return Ok(true),
-            _ if is_escaped => {}
-            (b"\\", true) => self.is_escaped = true,
-            (b"\"", _) => self.is_in_string = !self.is_in_string,
-            (b"{" | b"[", false) => (self.depth, self.values) = (self.depth + 1, self.values + 1),
-            (b"}" | b"]", false) => self.depth -= 1,
-            (b",", false) => self.values += 1,
-            _ => {}
+    /// Returns how many of the bytes belong to the object, and whether it has ended.
+    fn in_object(&mut self, bytes: &[u8]) -> (usize, bool) {
+        let mut begins_line = self.object.last() == Some(&b'\n');
+        let mut used = 0;
+        while used < bytes.len() {
+            if self.is_in_string && !self.is_escaped {
+                let Some(ordinary) = memchr3(b'"', b'\\', b'\n', &bytes[used..]) else { break };
+                used += ordinary;
+            }
+            let byte = bytes[used];
+            // Only a new object begins at the start of a line, so the one before it lacks its end.
+            if byte == b'{' && begins_line {
+                return (used, true);
+            }
+            used += 1;
+            begins_line = byte == b'\n';
+            if begins_line {
+                self.begin_line();
+            }
+            let is_escaped = self.is_escaped;
+            self.is_escaped = false;
+            match (byte, self.is_in_string) {
+                // A string cannot continue in the next line.
+                (b'\n', true) => return (used, true),
+                _ if is_escaped => {}
+                (b'\\', true) => self.is_escaped = true,
+                (b'"', _) => self.is_in_string = !self.is_in_string,
+                (b'{' | b'[', false) => (self.depth, self.values) = (self.depth + 1, self.values + 1),
+                (b'}' | b']', false) => self.depth -= 1,
+                (b',', false) => self.values += 1,
+                _ => {}
+            }
+            if self.depth == 0 {
+                return (used, true);
+            }
         }
-        ensure!(self.values <= VALUES_MAX, "it has more than {VALUES_MAX} values");
-        Ok(self.depth == 0)
+        (bytes.len(), false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::BufReader;
+
+    use super::*;
+
+    #[test]
+    fn objects_do_not_depend_on_where_a_read_ends() {
+        let text = "{\"a\":\"}\\\"\\\\\"} {\n \"b\":[{}]\n}\n{\"open\":1\n{\"c\":\"cut\n\n{\"d\":\"";
+        let expected = [
+            "line 1: {\"a\":\"}\\\"\\\\\"}",
+            "line 1, object 2: {\n \"b\":[{}]\n}",
+            "line 4: {\"open\":1",
+            "line 5: {\"c\":\"cut",
+            "line 7: {\"d\":\"",
+        ];
+        for capacity in 1..=text.len() {
+            let mut found = Vec::new();
+            let each = |place, object: &[u8]| {
+                found.push(format!("{place}: {}", String::from_utf8_lossy(object)));
+                Ok(())
+            };
+            each_object("file", BufReader::with_capacity(capacity, text.as_bytes()), each).expect("split");
+            assert_eq!(found, expected, "reads of {capacity} bytes");
+        }
     }
 }

@@ -29,6 +29,12 @@ impl Steps {
     pub(super) const SET_DATA: Self = Self(4);
     /// Set its ACL when all znodes are created.
     pub(super) const SET_ACL: Self = Self(8);
+    /// The line is neither the first nor the last one of an export.
+    pub(super) const IS_ZNODE: Self = Self(16);
+    /// The file gives it a version above 0.
+    const HAS_VERSION: Self = Self(32);
+    /// The file gives it a version or a sequence number.
+    const HAS_COUNTERS: Self = Self(64);
 
     pub(super) const fn has(self, step: Self) -> bool {
         self.0 & step.0 != 0
@@ -38,9 +44,9 @@ impl Steps {
         self.0 |= step.0;
     }
 
-    /// Forgets what to do, but not whether there are children.
+    /// Forgets what to do, but not what the file says.
     pub(super) const fn reset(&mut self) {
-        self.0 &= Self::HAS_CHILDREN.0;
+        self.0 &= !(Self::CREATE.0 | Self::SET_DATA.0 | Self::SET_ACL.0);
     }
 }
 
@@ -63,10 +69,12 @@ pub(super) struct Survey {
     /// A hash of all lines but the first. Only somebody who has the file knows it.
     pub(super) fingerprint: String,
     /// The index of each path. The hashes differ from run to run, so nobody can prepare a file in which two paths have the same.
-    indexes: HashMap<u64, u32>,
+    indexes: foldhash::HashMap<u64, u32>,
     hasher: RandomState,
     /// For each object, by its index.
     places: Vec<ObjectPlace>,
+    /// For each object: its `next_sequence`, less its children in the file.
+    sequence_gaps: Vec<i32>,
     /// Whether the header is not the first object, as after sorting.
     is_reordered: bool,
     /// The number in the last line, if there is such a line.
@@ -136,6 +144,7 @@ impl Survey {
         let index = self.places.len();
         self.places.push(place);
         self.steps.push(Steps::default());
+        self.sequence_gaps.push(0);
         match ExportLine::parse(object)? {
             ExportLine::Header(_) if self.header.is_some() => {
                 bail!("another export begins here; import one file at a time")
@@ -146,12 +155,24 @@ impl Survey {
                 let znode = checked(znode, identities)?;
                 let needed = Perms::READ | Perms::CREATE | znode.counters.needed_perms();
                 self.has_strict_acls |= !identities.have(needed, znode.acl.as_deref());
-                self.znodes_with_counters += u64::from(znode.counters != Counters::default());
+                self.steps[index].add(Steps::IS_ZNODE);
+                self.add_counters(index, znode.counters);
                 self.add_size(&znode);
                 self.add(index, &znode.path)?;
             }
         }
         Ok(())
+    }
+
+    fn add_counters(&mut self, index: usize, counters: Counters) {
+        if counters != Counters::default() {
+            self.znodes_with_counters += 1;
+            self.steps[index].add(Steps::HAS_COUNTERS);
+        }
+        if counters.version > 0 {
+            self.steps[index].add(Steps::HAS_VERSION);
+        }
+        self.sequence_gaps[index] = counters.next_sequence;
     }
 
     fn add_size(&mut self, znode: &ExportedZnode<'_>) {
@@ -173,13 +194,31 @@ impl Survey {
         }
         self.znodes += 1;
         let Some((parent, _)) = split(path).filter(|_| path != "/") else { return Ok(()) };
-        match self.indexes.get(&self.hasher.hash_one(parent)) {
-            Some(parent) => self.steps[*parent as usize].add(Steps::HAS_CHILDREN),
+        match self.index_of(parent) {
+            Some(parent) => {
+                self.steps[parent].add(Steps::HAS_CHILDREN);
+                self.sequence_gaps[parent] = self.sequence_gaps[parent].saturating_sub(1);
+            }
             None => {
                 self.missing_parents.entry(parent.to_owned()).or_insert(index);
             }
         }
         Ok(())
+    }
+
+    /// Whether the counters of a znode can be lower than in the file after all znodes are written. A new znode counts the
+    /// creations of its children by itself.
+    pub(super) fn may_lack_counters(&self, index: usize) -> bool {
+        let Some(steps) = self.steps.get(index) else { return false };
+        match steps.has(Steps::CREATE) {
+            true => steps.has(Steps::HAS_VERSION) || self.sequence_gaps[index] > 0,
+            false => steps.has(Steps::HAS_COUNTERS),
+        }
+    }
+
+    /// The index of the parent of the znode with this path.
+    pub(super) fn parent_of(&self, path: &str) -> Option<usize> {
+        if path == "/" { None } else { self.index_of(split(path)?.0) }
     }
 
     /// Where the object with this index is in the file.
@@ -188,7 +227,7 @@ impl Survey {
     }
 
     /// The index of the object with this path.
-    pub(super) fn index_of(&self, path: &str) -> Option<usize> {
+    fn index_of(&self, path: &str) -> Option<usize> {
         self.indexes.get(&self.hasher.hash_one(path)).map(|index| *index as usize)
     }
 

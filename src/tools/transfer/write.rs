@@ -95,10 +95,8 @@ fn set_acls(file: &mut ImportFile, survey: &Survey, target: &ImportTarget<'_>, d
         *done += 1;
         anyhow::Ok(())
     };
-    file.each_znode(target.identities, |index, znode| {
-        if !survey.steps[index].has(Steps::SET_ACL) {
-            return Ok(());
-        }
+    let is_wanted = |index: usize| survey.steps.get(index).is_some_and(|steps| steps.has(Steps::SET_ACL));
+    file.each_wanted_znode(target.identities, is_wanted, |_, znode| {
         if in_flight.len() >= ACLS_IN_FLIGHT
             && let Some(oldest) = in_flight.pop_front()
         {
