@@ -1,7 +1,6 @@
 //! `zkSnapshotComparer.sh`: which subtrees of two snapshots differ in size, level by level.
 
 use std::cmp::Ordering;
-use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::time::Instant;
@@ -43,8 +42,8 @@ pub(super) fn run(args: &[String], out: &mut dyn Write) -> ToolResult {
     write!(out, "{}\n{}\n", left.text(), right.text())?;
     let is_interactive = parsed.has("i");
     let mut comparison = SnapshotComparison {
-        left,
-        right,
+        left: &left,
+        right: &right,
         bytes: bytes.into(),
         nodes: nodes.into(),
         debug: parsed.has("d"),
@@ -61,7 +60,7 @@ pub(super) fn run(args: &[String], out: &mut dyn Write) -> ToolResult {
 }
 
 /// A znode with the sums over its subtree.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Debug)]
 struct Item {
     /// Empty for the root.
     path: String,
@@ -75,7 +74,6 @@ struct Item {
 /// The znodes of a snapshot by their depth.
 struct Levels {
     levels: Vec<Vec<Item>>,
-    depths: HashMap<String, (usize, usize)>,
 }
 
 impl Levels {
@@ -91,18 +89,17 @@ impl Levels {
 
     fn new(tree: &SnapshotTree) -> Self {
         let sums = SubtreeSums::new(tree);
-        let (mut levels, mut depths) = (Vec::<Vec<Item>>::new(), HashMap::new());
+        let mut levels = Vec::<Vec<Item>>::new();
         let _infallible = tree.walk(0, "", |path, depth, at| {
             if levels.len() == depth {
                 levels.push(Vec::new());
             }
             let parent = depth.checked_sub(1).map_or(0, |above| levels[above].len() - 1);
-            depths.insert(path.to_owned(), (depth, levels[depth].len()));
             let (bytes, descendants) = (sums.bytes[at] as i64, sums.znodes[at] as i64 - 1);
             levels[depth].push(Item { path: path.to_owned(), bytes, descendants, parent });
             Ok::<_, Infallible>(())
         });
-        Self { levels, depths }
+        Self { levels }
     }
 
     fn text(&self) -> String {
@@ -114,20 +111,21 @@ impl Levels {
         levels.fold(head, |text, (depth, level)| text + &format!("Count of nodes at depth {depth}: {}\n", level.len()))
     }
 
-    fn level(&self, depth: usize) -> Vec<Item> {
-        self.levels.get(depth).cloned().unwrap_or_default()
+    fn level(&self, depth: usize) -> Vec<&Item> {
+        self.levels.get(depth).into_iter().flatten().collect()
     }
 
     /// `None` if there is no such znode.
-    fn children(&self, path: &str) -> Option<Vec<Item>> {
-        let (depth, place) = *self.depths.get(path)?;
+    fn children(&self, path: &str) -> Option<Vec<&Item>> {
+        let depth = path.matches('/').count();
+        let place = self.levels.get(depth)?.iter().position(|item| item.path == path)?;
         Some(self.level(depth + 1).into_iter().filter(|child| child.parent == place).collect())
     }
 }
 
 struct SnapshotComparison<'a> {
-    left: Levels,
-    right: Levels,
+    left: &'a Levels,
+    right: &'a Levels,
     /// Smaller differences are not printed.
     bytes: i64,
     nodes: i64,
@@ -209,10 +207,10 @@ impl SnapshotComparison<'_> {
         self.compare(self.left.level(depth), self.right.level(depth))
     }
 
-    fn compare(&mut self, mut left: Vec<Item>, mut right: Vec<Item>) -> io::Result<()> {
+    fn compare(&mut self, mut left: Vec<&Item>, mut right: Vec<&Item>) -> io::Result<()> {
         left.sort_by(|a, b| java_order(&a.path, &b.path));
         right.sort_by(|a, b| java_order(&a.path, &b.path));
-        let (mut left, mut right) = (left.iter().peekable(), right.iter().peekable());
+        let (mut left, mut right) = (left.into_iter().peekable(), right.into_iter().peekable());
         loop {
             let order = match (left.peek(), right.peek()) {
                 (None, None) => return Ok(()),

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
+use std::rc::Rc;
 use std::time::SystemTime;
 
 use base64::Engine;
@@ -20,6 +21,11 @@ const USAGE: &str = "\
 USAGE: SnapshotFormatter [-d|-json] snapshot_file
        -d dump the data for each znode
        -json dump znode info in json format";
+
+/// How many formatted dates are kept for reuse.
+const DATES_MAX: usize = 100_000;
+/// A time in the year 5138. Much later ones are printed as numbers, with their milliseconds.
+const DATE_MS_END: i64 = 100_000_000_000_000;
 
 pub(super) fn run(args: &[String], out: &mut dyn Write) -> ToolResult {
     let options = args.iter().take_while(|word| ["-d", "-json"].contains(&word.as_str())).count();
@@ -59,6 +65,7 @@ fn file_zxid(name: &str) -> i64 {
 
 fn print_details(tree: &SnapshotTree, file_zxid: i64, with_data: bool, out: &mut dyn Write) -> io::Result<()> {
     let zone = TimeZone::system();
+    let mut dates = HashMap::new();
     let mut last_zxid = file_zxid;
     // Apache counts the root twice.
     writeln!(out, "ZNode Details (count={}):", tree.nodes.len() + 1)?;
@@ -66,19 +73,19 @@ fn print_details(tree: &SnapshotTree, file_zxid: i64, with_data: bool, out: &mut
         let node = &tree.nodes[at];
         let Node { data, stat, .. } = node;
         last_zxid = last_zxid.max(stat.mzxid).max(stat.pzxid);
+        if dates.len() > DATES_MAX {
+            dates.clear();
+        }
+        // Dates have no milliseconds, so many znodes share one.
+        let [ctime, mtime] = [stat.ctime, stat.mtime].map(|ms| {
+            let key = if (0..DATE_MS_END).contains(&ms) { ms - ms % 1000 } else { ms };
+            Rc::clone(dates.entry(key).or_insert_with(|| Rc::<str>::from(date(ms, &zone))))
+        });
         write!(
             out,
             "----\n{path}\n  cZxid = {:#016x}\n  ctime = {}\n  mZxid = {:#016x}\n  mtime = {}\n  pZxid = {:#016x}\n  \
              cversion = {}\n  dataVersion = {}\n  aclVersion = {}\n  ephemeralOwner = {:#016x}\n",
-            stat.czxid,
-            date(stat.ctime, &zone),
-            stat.mzxid,
-            date(stat.mtime, &zone),
-            stat.pzxid,
-            stat.cversion,
-            stat.version,
-            stat.aversion,
-            stat.owner,
+            stat.czxid, ctime, stat.mzxid, mtime, stat.pzxid, stat.cversion, stat.version, stat.aversion, stat.owner,
         )?;
         match with_data {
             true => writeln!(out, "  data = {}", BASE64_STANDARD.encode(data.as_deref().unwrap_or_default())),
