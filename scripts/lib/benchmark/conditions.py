@@ -12,6 +12,8 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parents[3]
 SOURCES = ("src", "Cargo.toml", "Cargo.lock")
+# Cargo puts a binary into a directory with the name of its profile.
+PROFILES = ("release", "release-lto")
 # Options that name files, directories or ports. They do not change the results, so tables do not show them.
 PLACES = ("--zkd", "--baseline", "--bench", "--dir", "--raw", "--results", "--out", "--short", "--ports")
 
@@ -23,6 +25,7 @@ def of_run(options: argparse.Namespace) -> dict[str, Any]:
     return {
         "command": command(sys.argv[1:]),
         "commit": commit(),
+        "profile": next((name for name in PROFILES if name == Path(options.zkd).parent.name), None),
         "day": datetime.datetime.now(datetime.UTC).date().isoformat(),
         "rounds": options.rounds,
         "seconds": options.seconds,

@@ -11,8 +11,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from . import (backups, bystanders, conditions, deployed, failover, fills, flood, idle, large, latency, loads, publish, published,
-               reconnect, regions, robust, rows, scaling, servers, table, tls, watches, zones)
+from . import (backups, bystanders, conditions, deployed, failover, fills, flood, idle, interfaces, large, latency, loads, publish,
+               published, reconnect, regions, robust, rows, scaling, servers, table, tls, watches, zones)
 from .bench import LARGE_HEAP, Bench, raise_descriptors
 from .conditions import ROOT
 from .record import Record, progress
@@ -29,7 +29,7 @@ MEASURES = {
     "tls": tls.measure, "flood": flood.measure, "large": large.measure, "huge": large.measure_huge,
     "recipes": loads.measure, "zones": zones.measure, "bystanders": bystanders.measure, "reconnect": reconnect.measure,
     "volumes": deployed.volumes, "threads": deployed.threads, "regions": regions.measure,
-    "backup": backups.measure, "scaling": scaling.measure, "scaling-large": scaling.measure,
+    "backup": backups.measure, "interfaces": interfaces.measure, "scaling": scaling.measure, "scaling-large": scaling.measure,
 }
 # Groups that only run if --only names them.
 ONLY_IF_NAMED = ("huge", "scaling", "scaling-large")
@@ -40,7 +40,7 @@ DEFAULTS = {
     "rounds": (3, 3, 1), "seconds": (loads.SECONDS, 2, 0.5), "warmup": (8, 12, 0.5), "failovers": (20, 3, 1),
     "znodes": (1_000_000, 1_000_000, 50_000), "large_znodes": (5_000_000, 5_000_000, 50_000),
     "huge_znodes": (20_000_000, 20_000_000, 50_000), "sessions": (50_000, 10_000, 2000), "watchers": (100_000, 100_000, 2000),
-    "java_options": ("-Xmx1000m", LARGE_HEAP, "-Xmx1000m"),
+    "interface_znodes": (300_000, 300_000, 5000), "java_options": ("-Xmx1000m", LARGE_HEAP, "-Xmx1000m"),
 }
 
 
@@ -62,7 +62,7 @@ def main(doc):
     if options.out:
         Path(options.out).write_text(text, encoding="utf-8")
     if options.short:
-        publish.write_region(Path(options.short), Path(options.short), publish.page_text(record))
+        publish.write_measured(record, Path(options.short))
     if options.publish:
         # The figures of a quick run must not get into the documentation.
         failed |= not publish.write_all(record, options.results if options.quick else ROOT)
@@ -112,7 +112,7 @@ def parse_options(doc):
     parser.add_argument("--seconds", type=float, help="duration of each measurement, in seconds (default 8, publish 2, quick 0.5)")
     parser.add_argument("--warmup", type=float, help="warm-up of a JVM, in seconds (default 8, publish 12, quick 0.5)")
     parser.add_argument("--znodes", type=int, help="number of znodes in filled trees (default 1000000, in the group large 5000000, "
-                        "in the group huge 20000000; quick 50000)")
+                        "in the group huge 20000000, in the group interfaces 300000; quick 50000 or fewer)")
     parser.add_argument("--size", type=positive, default=100, help="groups large and huge: bytes in a znode (default %(default)s)")
     parser.add_argument("--sessions", type=positive, help="number of idle sessions (default 50000, publish 10000, quick 2000)")
     parser.add_argument("--watchers", type=positive, help="maximum watchers on one znode (default 100000, quick 2000)")
@@ -129,13 +129,13 @@ def parse_options(doc):
     parser.add_argument("--table", nargs="*", metavar="FILE",
                         help="measure nothing; print the table of these --raw files (with --publish, by default those in --results)")
     parser.add_argument("--out", metavar="FILE", help="also write the table to this file")
-    parser.add_argument("--short", metavar="FILE", help="write the table of --publish between the markers in this Markdown file")
+    parser.add_argument("--short", metavar="FILE", help="write the measured tables of --publish between their markers in this Markdown file")
     parser.add_argument("--list", action="store_true", help="measure nothing; show the rows of each group")
     options = parser.parse_args()
     if options.list:
         list_rows()
         sys.exit()
-    options.large_znodes = options.huge_znodes = options.znodes
+    options.large_znodes = options.huge_znodes = options.interface_znodes = options.znodes
     for name, defaults in DEFAULTS.items():
         if getattr(options, name) is None:
             setattr(options, name, defaults[2 if options.quick else 1 if options.publish else 0])
@@ -161,8 +161,8 @@ def parse_options(doc):
 
 def check_publish(parser, options):
     """Finds before a long run what would make its results useless."""
-    if missing := publish.pages_without_markers():
-        parser.error(f"{' and '.join(missing)} must have the lines {publish.BEGIN} and {publish.END}")
+    if missing := publish.missing_markers():
+        parser.error("; ".join(missing))
     if options.table is not None:
         return
     if options.raw or published.APACHE_VERSION not in options.apache:

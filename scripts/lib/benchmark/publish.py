@@ -6,14 +6,16 @@ import statistics
 import textwrap
 from pathlib import Path
 
-from . import chart, large, table
+from . import chart, interfaces_table, large, table
 from .conditions import ROOT
 from .published import APACHE, LINES, SECTIONS, Line
 from .record import Record, progress
 
 PAGE, README, CHART = "docs/reference/performance.md", "README.md", "docs/images/performance.svg"
 BEGIN, END = "<!-- start of the output of scripts/bench --publish -->", "<!-- end of the output of scripts/bench --publish -->"
-REGION = re.compile(f"{re.escape(BEGIN)}.*?{re.escape(END)}", re.S)
+MAIN_MARKERS = (BEGIN, END)
+INTERFACE_MARKERS = ("<!-- start of the output of scripts/bench --only interfaces -->",
+                     "<!-- end of the output of scripts/bench --only interfaces -->")
 # The chart always has this many of the table's smallest advantages.
 SMALLEST = 4
 # A factor says nothing if one server's rounds differ this much.
@@ -32,8 +34,15 @@ def raw_files(results: Path) -> list[Path]:
     return files[max((at for at, path in enumerate(files) if path.stem.endswith("-full")), default=0):]
 
 
-def pages_without_markers() -> list[str]:
-    return [name for name in (PAGE, README) if not REGION.search((ROOT / name).read_text(encoding="utf-8"))]
+def region(markers: tuple[str, str]) -> re.Pattern[str]:
+    return re.compile(".*?".join(map(re.escape, markers)), re.S)
+
+
+def missing_markers() -> list[str]:
+    """A sentence for each region that a page lacks."""
+    return [f"{name} must have the lines {' and '.join(markers)}"
+            for name, markers in ((PAGE, MAIN_MARKERS), (PAGE, INTERFACE_MARKERS), (README, MAIN_MARKERS))
+            if not region(markers).search((ROOT / name).read_text(encoding="utf-8"))]
 
 
 def write_all(record: Record, target: Path) -> bool:
@@ -44,18 +53,43 @@ def write_all(record: Record, target: Path) -> bool:
         note = f"Logarithmic scale; 1× means equal. Includes the {SMALLEST} smallest advantages of the full table."
         (target / CHART).write_text(chart.svg(f"zkd's advantage over {APACHE}", note, bars), encoding="utf-8")
     write_region(ROOT / PAGE, target / PAGE, page_text(record))
+    write_interfaces(record, target / PAGE)
     write_region(ROOT / README, target / README, readme_text(record))
     progress(f"wrote {PAGE}, {README} and {CHART} in {target}")
     missing = dict.fromkeys(line.row for line in LINES if any(value(record, line, kind) is None for kind in line.kinds))
+    if not interfaces_table.is_complete(record):
+        missing["interfaces"] = None
     if missing:
         progress(f"some figures are missing; to measure them, repeat the command with --only {','.join(missing)}")
     return not missing
 
 
-def write_region(source: Path, target: Path, text: str) -> None:
-    new, count = REGION.subn(lambda _: f"{BEGIN}\n\n{text}\n\n{END}", source.read_text(encoding="utf-8"))
+def write_measured(record: Record, page: Path) -> None:
+    """Writes the tables that the record has figures of, and leaves the other alone."""
+    if any(line.row in record.rows for line in LINES):
+        write_region(page, page, page_text(record))
+    write_interfaces(record, page)
+
+
+def write_interfaces(record: Record, page: Path) -> None:
+    names = [row.name for row in interfaces_table.measured_rows(record)]
+    if not names:
+        return
+    sentences = []
+    for run in record.runs:
+        if any(record.run_of[name] is run for name in names):
+            build = f", built with `--profile {run['profile']}`" if run.get("profile") else ""
+            sentences.append(f"Measured with `{run['command']}` on {run['day']}, at commit {run['commit']}{build}. Machine: {run['machine']}. "
+                             f"Java: {run['java']}, with `{run['java_options']}`. Rounds per figure: {run['rounds']}.")
+    sentences += table.other_processes([record.rows[name] for name in names])
+    write_region(page, page, f"{interfaces_table.markdown(record)}\n\n{wrapped(' '.join(sentences))}", INTERFACE_MARKERS)
+
+
+def write_region(source: Path, target: Path, text: str, markers: tuple[str, str] = MAIN_MARKERS) -> None:
+    begin, end = markers
+    new, count = region(markers).subn(lambda _: f"{begin}\n\n{text}\n\n{end}", source.read_text(encoding="utf-8"))
     if count != 1:
-        raise SystemExit(f"{source} must have the lines {BEGIN} and {END} once")
+        raise SystemExit(f"{source} must have the lines {begin} and {end} once")
     target.write_text(new, encoding="utf-8")
 
 

@@ -143,4 +143,4 @@ SECTIONS = {
     ),
 }
 LINES = [line for section in SECTIONS.values() for line in section]
-ROWS = {line.row for line in LINES}
+ROWS = {line.row for line in LINES} | {row.name for row in rows.INTERFACES}

@@ -44,6 +44,9 @@ class Row:
     # For tables about scaling: what grows, and its value in this row.
     axis: str = ""
     point: int = 0
+    # For the group interfaces: whether Apache has such a tool, and whether the tool reads files instead of asking a server.
+    is_in_apache: bool = False
+    is_offline: bool = False
 
 
 def load(ops, connections=64, depth=1, *more):
@@ -349,6 +352,42 @@ BACKUP = [
         ("export_files", "zkd export from the data directory"), ("import", "zkd import")]), floor=False),
 ]
 
+INTERFACE_FIGURES = (
+    Figure("time", "seconds", "s"),
+    Figure("tool's CPU", "tool_cpu_seconds", "s"),
+    Figure("server's CPU", "server_cpu_seconds", "s"),
+    Figure("longest pause", "pause_ms", "ms"),
+    Figure("server's peak memory", "peak_bytes", "MiB", scale=1 << 20),
+)
+
+
+def interface(name: str, title: str, is_in_apache: bool = False, is_offline: bool = False) -> Row:
+    return Row(name, "interfaces", title, INTERFACE_FIGURES, floor=False, is_in_apache=is_in_apache, is_offline=is_offline)
+
+
+INTERFACES = [
+    interface("shell-ls", "shell: `ls`", is_in_apache=True),
+    interface("shell-ls-r", "shell: `ls -R`", is_in_apache=True),
+    interface("shell-set-acl", "shell: `setAcl -R`", is_in_apache=True),
+    interface("shell-deleteall", "shell: `deleteall`", is_in_apache=True),
+    interface("import", "`zkd import`"),
+    interface("export", "`zkd export`"),
+    interface("zkd-backup", "`zkd backup`"),
+    interface("list-sessions", "`zkd session list`"),
+    interface("list-watches", "`wchp`", is_in_apache=True),
+    interface("console-children", "console: filter children"),
+    interface("console-search", "console: search"),
+    interface("console-delete", "console: count and delete"),
+    interface("export-files", "`zkd export` from files", is_offline=True),
+    interface("zkd-restore", "`zkd restore`", is_offline=True),
+    interface("zkd-snapshot", "`zkd snapshot`", is_offline=True),
+    interface("zkd-log", "`zkd log`", is_offline=True),
+    interface("log-toolkit", "zkTxnLogToolkit.sh", is_in_apache=True, is_offline=True),
+    interface("snapshot-toolkit", "zkSnapShotToolkit.sh", is_in_apache=True, is_offline=True),
+    interface("snapshot-summary", "zkSnapshotRecursiveSummaryToolkit.sh", is_in_apache=True, is_offline=True),
+    interface("snapshot-comparer", "zkSnapshotComparer.sh", is_in_apache=True, is_offline=True),
+]
+
 PER_CONNECTION = Figure("memory per connection", "bytes_per_item", "bytes")
 PER_ZNODE = Figure("memory per znode", "server_bytes_per_znode", "bytes")
 GET_CPU, SET_CPU = Figure("CPU per get", "get_cpu_us", "µs"), Figure("CPU per set", "set_cpu_us", "µs")
@@ -385,7 +424,8 @@ SCALING = [
 ]
 
 ROWS = [*STANDALONE, *OPERATIONS, *RECIPES, *THREE, *ONE, *ZONES, *REGIONS, *TLS, *VOLUMES, *THREADS, *BIG, *BESIDE, *RECONNECT, *WATCH,
-        *MEMORY, *TREE, *IDLE, *LATENCY, *FAILOVER, *FLOOD, *large_tree("large"), *large_tree("huge"), *ROBUST, *BACKUP, *SCALING]
+        *MEMORY, *TREE, *IDLE, *LATENCY, *FAILOVER, *FLOOD, *large_tree("large"), *large_tree("huge"), *ROBUST, *BACKUP, *INTERFACES,
+        *SCALING]
 BY_NAME = {row.name: row for row in ROWS}
 GROUPS = list(dict.fromkeys(row.group for row in ROWS))
 assert len(BY_NAME) == len(ROWS), "row names must be unique"

@@ -4,6 +4,7 @@ import statistics
 
 from . import rows
 from .bench import OTHERS_PERCENT_MAX
+from .record import Record
 
 TITLES = {
     "standalone": "Standalone server: get and set", "operations": "Standalone server: other operations", "three": "Three servers",
@@ -16,7 +17,7 @@ TITLES = {
     "latency": "Tail latency during snapshots, near zkd's maximum rate",
     "latency-low": "Tail latency during snapshots, at a rate that every server sustains", "failover": "Failover time",
     "flood": "Small writes beside a flood",
-    "robust": "Slow clients, disks and followers", "backup": "Backups", "scaling": "Scaling",
+    "robust": "Slow clients, disks and followers", "backup": "Backups", "interfaces": "Tools and the admin API", "scaling": "Scaling",
 }
 
 
@@ -26,7 +27,8 @@ def markdown(record):
     for group, title in TITLES.items():
         found = [row for row in rows.ROWS if row.group.removesuffix("-large") == group and row.name in record.rows]
         if found:
-            lines += [f"### {title}", "", *(scaling(record, found) if group == "scaling" else plain(record, found)), ""]
+            layout = {"scaling": scaling, "interfaces": by_tree}.get(group, plain)
+            lines += [f"### {title}", "", *layout(record, found), ""]
     return "\n".join([*lines, *conditions(record)]) + "\n"
 
 
@@ -79,6 +81,18 @@ def scaling(record, found):
             lines.append(line([f"{row.point:,}", *cells]))
         lines.append("")
     return lines[:-1]
+
+
+def by_tree(record: Record, found: list[rows.Row]) -> list[str]:
+    """A table with a line for each operation, tree and kind."""
+    lines: list[str] = head(["", "tree", "server", *(figure.title for figure in rows.INTERFACE_FIGURES)])
+    for row in found:
+        reports = [((report["znodes"], report["shape"], kind), report) for kind, some in record.rows[row.name].items() for report in some]
+        for case in sorted({case for case, _ in reports}):
+            znodes, shape, kind = case
+            rounds = [report for other, report in reports if other == case]
+            lines.append(line([row.title, f"{znodes:,}, {shape}", kind, *(cell(rounds, figure) for figure in row.figures)]))
+    return lines
 
 
 def head(columns):
