@@ -90,6 +90,7 @@ def write_region(source: Path, target: Path, text: str, markers: tuple[str, str]
     new, count = region(markers).subn(lambda _: f"{begin}\n\n{text}\n\n{end}", source.read_text(encoding="utf-8"))
     if count != 1:
         raise SystemExit(f"{source} must have the lines {begin} and {end} once")
+    target.parent.mkdir(parents=True, exist_ok=True)
     target.write_text(new, encoding="utf-8")
 
 
