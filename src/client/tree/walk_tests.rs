@@ -49,7 +49,7 @@ fn client_of(tree: &StubTree, locked: &[&str]) -> Client {
     let (listener, tree) = (listen(), tree.clone());
     let locked = locked.iter().map(|path| (*path).to_owned()).collect();
     let (client, _) = start(options(&[&listener]));
-    thread::spawn(move || serve(&accept(&listener, 20_000), &tree, locked));
+    thread::Builder::new().spawn(move || serve(&accept(&listener, 20_000), &tree, locked)).expect("a thread");
     client
 }
 
