@@ -43,6 +43,8 @@ class Playbooks:
             **os.environ, "LC_ALL": "C.UTF-8", "PYTHONUNBUFFERED": "1", "PYTHONPATH": "", "ANSIBLE_HOME": str(work / "home"), "ANSIBLE_PIPELINING": "1",
             "ANSIBLE_SSH_ARGS": "-F none -o ControlMaster=auto -o ControlPersist=60s -o StrictHostKeyChecking=accept-new "
                                 "-o UserKnownHostsFile=%s/known_hosts -o IdentityAgent=none" % work,
+            # With the default directory, two tests would share their connections to hosts of the same name.
+            "ANSIBLE_SSH_CONTROL_PATH_DIR": str(work / "ssh"),
             "ANSIBLE_REMOTE_USER": "deploy", "ANSIBLE_PRIVATE_KEY_FILE": str(work / "key"), "ANSIBLE_PYTHON_INTERPRETER": "/usr/bin/python3"}
         subprocess.run([ANSIBLE / "ansible-galaxy", "collection", "install", "--offline", ROOT / "deploy/ansible"], env=self.environment,
                        stdin=subprocess.DEVNULL, capture_output=True, check=True)
@@ -74,6 +76,6 @@ class Playbooks:
         elif fails_with:
             is_expected = run.status != 0 and any(fails_with in line for line in lines if line.lstrip().startswith('"msg"'))
         else:
-            is_expected = run.status == 0
+            is_expected = run.status == 0 and "FAILED!" not in run.output
         assert is_expected, "%s\nexpected: %s" % ("".join(line[:400] for line in lines[-120:]), kill_at or fails_with or "success")
         return run
