@@ -14,6 +14,11 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
+    - name: Make sure that no data are at stake
+      ansible.builtin.import_role:
+        name: zkd.ensemble.zkd
+        tasks_from: begin
+
     - name: Prepare the control host
       ansible.builtin.import_role:
         name: zkd.ensemble.zkd

@@ -1,6 +1,6 @@
 """Compares the inventory with the hosts and the ensemble, and decides what the playbooks do.
 
-A host is {name, id, address, is_retired, state}. `state` is from the module host_info, or empty if the host does not answer.
+A host is {name, id, address, is_retired, backup_location, state}. `state` is from the module host_info, or empty if the host does not answer.
 A listing is the output of `zkd member list --json`.
 """
 from collections.abc import Callable
@@ -33,7 +33,32 @@ def host_problems(hosts: list[Record]) -> list[str]:
     silent = [host["name"] for host in hosts if not host["state"]]
     if silent and not any(host["state"].get("epoch") for host in hosts):
         problems.append(f"No answer from {', '.join(silent)}. A new ensemble is created only if every host answers and none has data.")
+    with_data = [host["name"] for host in hosts if host["is_retired"] and host["state"].get("epoch")]
+    if with_data and all(host["state"] and not host["state"]["epoch"] for host in current):
+        problems.append(f"No host of the group zkd has data, but {', '.join(with_data)} in zkd_retired has. If that is still a member, "
+                        "put it back into zkd. Otherwise its data end where it was removed: take it out of the inventory, and follow "
+                        "'After losing all hosts' in the manual's page on Ansible.")
     return problems
+
+
+def unfinished(hosts: list[Record], playbook: str) -> list[str]:
+    """The hosts on which this playbook has begun to replace the database."""
+    return [host["name"] for host in hosts if not host["is_retired"] and host["state"].get("unfinished") == playbook]
+
+
+def no_leader_advice(hosts: list[Record]) -> str:
+    current = [host for host in hosts if not host["is_retired"]]
+    ready = [host["name"] for host in current if host["state"].get("is_ready")]
+    silent = [host["name"] for host in current if not host["state"]]
+    empty = [host["name"] for host in current if host["state"] and not host["state"]["epoch"]]
+    if ready:
+        return (f"Clients are served on {', '.join(ready)}, so no member was changed. Check that the control host reaches the ports 2181 and "
+                "8080, that no edit of zoo.cfg has closed them, and that the superuser's certificate is current.")
+    if len(empty) < len(current) <= 2 * len(empty):
+        return f"There are no data on {', '.join(empty)}. Mount their disks, or if those are lost for good, run recover.yml."
+    if silent:
+        return f"No answer from {', '.join(silent)}. Bring those hosts back. Only if their disks are lost for good, replace them and run recover.yml."
+    return "`zkd status`, and `journalctl -u zkd` on the hosts, tell why."
 
 
 def is_serving(listing: Record, server_id: int) -> bool:
@@ -48,9 +73,11 @@ def member_problems(hosts: list[Record], listing: Record) -> list[str]:
         address = member["quorum_addresses"][0].rpartition(":")[0]
         host = by_id.get(member["id"])
         if host is None:
-            problems.append(f"Server {member['id']} on {address} is a member, but not in the inventory. To remove it, list it in zkd_retired.")
+            problems.append(f"Server {member['id']} on {address} is a member, but not in the inventory. If the inventory is out of date, "
+                            "use the current one. To remove the member, list it in zkd_retired.")
         elif host["address"] != address:
-            problems.append(f"Server {member['id']} runs on {address}, not on {host['address']}. Give a new host a new zkd_id.")
+            problems.append(f"Server {member['id']} runs on {address}, not on {host['address']}. Give a new host a new zkd_id, and list "
+                            f"{address} in zkd_retired with zkd_id {member['id']}.")
         elif host["state"].get("is_ready") and not is_serving(listing, host["id"]):
             problems.append(f"{host['name']} serves clients, but the control host cannot reach its ports 2181 and 8080.")
     return problems
@@ -86,4 +113,5 @@ def plan(hosts: list[Record], listing: Record) -> Record:
 
 class FilterModule:
     def filters(self) -> dict[str, Callable[..., Any]]:
-        return {"host_problems": host_problems, "is_serving": is_serving, "plan": plan}
+        return {"host_problems": host_problems, "is_serving": is_serving, "plan": plan, "unfinished": unfinished,
+                "no_leader_advice": no_leader_advice}

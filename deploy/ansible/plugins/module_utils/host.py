@@ -5,6 +5,9 @@ CONF = Path("/etc/zookeeper/conf")
 ZOO_CFG = CONF / "zoo.cfg"
 DATA = Path("/var/lib/zookeeper")
 ZKD = "/usr/bin/zkd"
+OWNER = "zookeeper"
+# Has the name of the playbook that is replacing the database. See zkd_unfinished_file.
+UNFINISHED = CONF / "unfinished-playbook"
 # A copy of the package that was installed last. Builds of different commits can have the same version, so only this tells them apart.
 INSTALLED_PACKAGE = Path("/var/cache/zkd/installed.deb")
 
@@ -12,7 +15,7 @@ INSTALLED_PACKAGE = Path("/var/cache/zkd/installed.deb")
 def read(file: Path) -> str:
     """A missing file counts as empty. Any other failure is raised, so that a broken disk does not pass for a new one."""
     try:
-        return file.read_text(encoding="utf-8")
+        return file.read_text(encoding="utf-8", errors="replace")
     except FileNotFoundError:
         return ""
 

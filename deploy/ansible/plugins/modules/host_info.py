@@ -1,4 +1,6 @@
 """Reports what a host has of a zkd server."""
+import re
+import ssl
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
@@ -42,6 +44,19 @@ def runs_replaced_binary(pid: int) -> bool:
         return False
 
 
+def certificates_in(name: str) -> str:
+    """Without the key, which must not leave the host."""
+    return "".join(re.findall(r"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----\s?", host.read(host.CONF / name)))
+
+
+def has_key() -> bool:
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(host.CONF / "server.pem", password="")
+    except OSError:
+        return False
+    return True
+
+
 def main() -> None:
     module = AnsibleModule(argument_spec={}, supports_check_mode=True)
     module.get_bin_path("dpkg", required=True)
@@ -58,6 +73,9 @@ def main() -> None:
         "runs_replaced_binary": runs_replaced_binary(pid),
         "is_configured": is_configured,
         "has_certificate": (host.CONF / "server.pem").exists(),
+        "certificates": {name: certificates_in(name) for name in ("server.pem", "ca.pem", "client-cas.pem")},
+        "has_key": has_key(),
+        "unfinished": host.read(host.UNFINISHED).strip(),
         "epoch": epoch,
         "myid": host.read(host.DATA / "myid").strip(),
         "has_standalone_data": epoch == 0 and not is_configured and any((host.DATA / "version-2").glob("*")),

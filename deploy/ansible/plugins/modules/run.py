@@ -8,6 +8,7 @@ module: run
 short_description: Run a zkd command, and return its JSON
 description:
   - Adds C(--json), and in check mode C(--dry-run). The task has changed if the command says so.
+  - Shows the warnings of a reload.
 author: The zkd maintainers
 options:
   argv:
@@ -63,6 +64,10 @@ def main() -> None:
         output = json.loads(stdout)
     except ValueError:
         module.fail_json(msg=f"{command[0]} exited with status {status}, and printed no JSON: {stderr.strip()}", output={})
+    if module.params["argv"][0] == "reload":
+        for member in output.get("members", []):
+            for warning in member.get("warnings", []):
+                module.warn(f"Server {member['id']}: {warning}")
     changed = output.get("changed", False)
     if status != 0:
         reason = output.get("error") or output.get("message") or output.get("verdict", {}).get("text") or stderr.strip()

@@ -12,7 +12,7 @@ module: server_files
 short_description: Write the configuration and the certificates of a zkd server
 description:
   - Replaces each file atomically. Once the server has data, its membership in zoo.cfg stays as the server has written it.
-  - Keeps the previous zoo.cfg as C(zoo.cfg.previous). Returns the names of files and keys, but no values.
+  - Keeps each file that it replaces as C(NAME.previous). Returns the names of files and keys, but no values.
 author: The zkd maintainers
 options:
   id:
@@ -58,13 +58,16 @@ files:
   description: The names of the files that have changed.
   type: list
   returned: success
+replaced:
+  description: The paths of the files that have a previous version now.
+  type: list
+  returned: success
 settings:
   description: The keys of zoo.cfg that have changed.
   type: list
   returned: success
 """
 
-OWNER = "zookeeper"
 HEADER = "# Ansible owns this file: change zkd_settings in the inventory. The server maintains only the membership.\n"
 CERTIFICATES = {"ca.pem": "ca_pem", "client-cas.pem": "client_cas_pem", "server.pem": "server_pem"}
 
@@ -74,7 +77,7 @@ def write(file: Path, text: str) -> None:
         new.write(text)
         new.flush()
         os.fsync(new.fileno())
-    shutil.chown(new.name, OWNER, OWNER)
+    shutil.chown(new.name, host.OWNER, host.OWNER)
     os.replace(new.name, file)
 
 
@@ -88,8 +91,7 @@ def main() -> None:
         },
         supports_check_mode=True,
     )
-    old_text = host.read(host.ZOO_CFG)
-    old = host.parse_settings(old_text)
+    old = host.parse_settings(host.read(host.ZOO_CFG))
     new = host.parse_settings(module.params["settings"])
     membership = {key: value for key, value in old.items() if host.is_membership_key(key)}
     if not membership or host.current_epoch() == 0:
@@ -104,13 +106,14 @@ def main() -> None:
     if changed_keys:
         writes[host.ZOO_CFG] = HEADER + "".join(f"{key}={value}\n" for key, value in new.items())
 
+    replaced = [file for file in writes if file.parent == host.CONF and host.read(file)]
     if not module.check_mode:
-        shutil.chown(host.CONF, OWNER, OWNER)
-        if changed_keys and old:
-            write(host.CONF / "zoo.cfg.previous", old_text)
+        shutil.chown(host.CONF, host.OWNER, host.OWNER)
+        for file in replaced:
+            write(file.with_name(file.name + ".previous"), host.read(file))
         for file, text in writes.items():
             write(file, text)
-    module.exit_json(changed=bool(writes), files=[file.name for file in writes], settings=changed_keys)
+    module.exit_json(changed=bool(writes), files=[file.name for file in writes], replaced=list(map(str, replaced)), settings=changed_keys)
 
 
 if __name__ == "__main__":

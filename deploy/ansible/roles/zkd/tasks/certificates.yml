@@ -3,7 +3,6 @@
   become: false
   run_once: true
   vars:
-    zkd_has_directory: "{{ (zkd_directory ~ '/ca/ensemble.toml') is file }}"
     zkd_addresses: "{{ zkd_current_hosts | map(attribute='address') }}"
   block:
     - name: Refuse to create a second CA
@@ -31,15 +30,3 @@
         zkd_expiring: "{{ dict(zkd_addresses | zip(zkd_files), admin=zkd_superuser_pem) | zkd.ensemble.expiring(zkd_renew_days | int) }}"
       when: zkd_expiring | length > 0
       register: zkd_renewal
-
-    - name: Issue certificates for new servers
-      zkd.ensemble.run:
-        executable: "{{ zkd_executable }}"
-        argv: [cert, server, "{{ item.id }}={{ item.address }}", --offline, --dir, "{{ zkd_directory }}"]
-      loop: "{{ zkd_current_hosts }}"
-      loop_control:
-        label: "{{ item.name }}"
-      when:
-        - zkd_has_directory
-        # In check mode, an expired certificate is still there, and the command would refuse it.
-        - item.id not in zkd_renewal.output.servers | default([]) | map(attribute='id')

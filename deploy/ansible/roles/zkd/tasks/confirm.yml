@@ -11,13 +11,13 @@
 
 - name: Ask for confirmation
   ansible.builtin.pause:
-    prompt: Type yes to stop {{ groups.zkd | join(', ') }} and replace their database
+    prompt: Type yes to {{ zkd_question | default('stop ' ~ groups.zkd | join(', ') ~ ' and replace their database') }}
   register: zkd_answer
   when: not zkd_confirmed | bool
 
 - name: Refuse to go on without confirmation
   ansible.builtin.fail:
-    msg: Not confirmed, so no server was stopped. Without a terminal, add -e zkd_confirmed=true.
+    msg: Not confirmed, so no server was changed. Without a terminal, add -e zkd_confirmed=true.
   run_once: true
   when:
     - not zkd_confirmed | bool

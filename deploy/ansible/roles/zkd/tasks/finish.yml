@@ -22,3 +22,10 @@
 
 - name: Check the ensemble
   ansible.builtin.import_tasks: healthy.yml
+
+# A service that has worked since its start can still be failing now.
+- name: Check that the backup keeps up
+  ansible.builtin.include_tasks: overdue.yml
+  when:
+    - zkd_backup_location | length > 0
+    - zkd_status.output.backup.is_overdue | default(false)

@@ -67,6 +67,12 @@
       run_once: true
       when: zkd_relay.path is defined
 
+- name: Let site.yml start the servers again
+  ansible.builtin.file:
+    path: "{{ zkd_unfinished_file }}"
+    state: absent
+  become: true
+
 - name: Start the servers
   ansible.builtin.import_tasks: service.yml
   vars:

@@ -5,10 +5,7 @@
   run_once: true
   when: not ansible_check_mode
   vars:
-    zkd_is_working: >-
-      {{ zkd_status.output.verdict.level | default('') in ['healthy', 'degraded']
-         and zkd_current_hosts | map(attribute='id') is subset(zkd_serving_ids) }}
-    zkd_serving_ids: "{{ zkd_status.output.members | selectattr('serves', 'defined') | selectattr('serves') | map(attribute='id') }}"
+    zkd_is_working: "{{ zkd_status.output | zkd.ensemble.is_working(zkd_current_hosts | map(attribute='id')) }}"
   block:
     - name: Wait until all members serve
       zkd.ensemble.run:
@@ -19,7 +16,8 @@
       until: zkd_is_working
       retries: "{{ zkd_wait_seconds }}"
       delay: 1
-      ignore_errors: true
+      # The exit status also reports warnings.
+      failed_when: false
 
     - name: Show the ensemble's health
       ansible.builtin.debug:

@@ -1,16 +1,6 @@
 # Sets zkd_host and zkd_hosts, as plugins/filter/plan.py describes them.
 - name: Check the inventory
-  ansible.builtin.assert:
-    quiet: true
-    that:
-      - ansible_limit is undefined
-      - zkd_id is defined
-      - zkd_package is defined or 'zkd_retired' in group_names
-      - zkd_settings.keys() | intersect(zkd_fixed_settings.keys()) == []
-      - zkd_settings.keys() | select('match', 'server[.][0-9]|dynamicConfigFile|dataLogDir|db.autocreate') | list == []
-    fail_msg: >-
-      Run without --limit, and set zkd_id and zkd_package. zkd_settings must not have the membership, dataLogDir, or any of
-      {{ zkd_fixed_settings.keys() | join(', ') }}.
+  ansible.builtin.import_tasks: check_inputs.yml
 
 - name: Inspect the host
   zkd.ensemble.host_info:
@@ -25,6 +15,7 @@
       id: "{{ zkd_id | int }}"
       address: "{{ zkd_address }}"
       is_retired: "{{ 'zkd_retired' in group_names }}"
+      backup_location: "{{ zkd_backup_location }}"
       state: "{{ zkd_inspection.state | default({}) }}"
 
 - name: Collect the descriptions

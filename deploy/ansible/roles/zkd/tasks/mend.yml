@@ -21,6 +21,18 @@
   when: zkd_plan.problems | length > 0
   run_once: true
 
+- name: Remember that the ensemble exists
+  ansible.builtin.include_tasks: remember.yml
+  when: zkd_existence_file is not file
+
+# After the membership was checked, so that a wrong inventory leaves no trace in the directory.
+- name: Issue certificates
+  ansible.builtin.import_tasks: issue.yml
+
+- name: Check the revocations
+  ansible.builtin.include_tasks: revocations.yml
+  when: not zkd_server_pem | zkd.ensemble.is_installed(zkd_host)
+
 - name: Set up the servers that are down or new
   ansible.builtin.include_tasks: set_up.yml
   when: inventory_hostname in zkd_plan.down

@@ -1,4 +1,4 @@
-# Makes sure that the control host has the package and the certificates, before any server is touched.
+# Makes sure that the control host has the package, valid settings and usable certificates, before any server is touched.
 - name: Prepare the control host
   delegate_to: localhost
   become: false
@@ -12,15 +12,22 @@
       failed_when: not zkd_package_file.stat.exists
       run_once: true
 
+    - name: Check the settings
+      zkd.ensemble.settings_info:
+        executable: "{{ zkd_executable }}"
+        settings: "{{ zkd_base_settings | combine(zkd_settings) | zkd.ensemble.setting_lines }}"
+      when: zkd_settings | length > 0
+
+    # Before a renewal, which would make an old copy of the directory look current.
+    - name: Check the certificates
+      ansible.builtin.fail:
+        msg: "{{ zkd_problem }} Nothing was changed."
+      vars:
+        zkd_problem: "{{ zkd_host | zkd.ensemble.certificate_problem(zkd_hosts, zkd_pem_files, zkd_own_certificates) }}"
+      when:
+        - zkd_own_certificates or zkd_has_directory
+        - zkd_problem | length > 0
+
     - name: Maintain the certificate directory
       ansible.builtin.include_tasks: certificates.yml
       when: not zkd_own_certificates
-
-    - name: Check that the certificates exist
-      ansible.builtin.assert:
-        quiet: true
-        that: zkd_missing | length == 0
-        fail_msg: The control host lacks {{ zkd_missing | join(', ') }}.
-      vars:
-        zkd_missing: "{{ [zkd_server_pem, zkd_ca_pem, zkd_client_cas_pem, zkd_superuser_pem] | reject('file') | unique }}"
-      when: zkd_missing_files == 'strict'

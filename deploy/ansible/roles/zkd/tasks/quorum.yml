@@ -1,16 +1,21 @@
-# Gets a leader elected, in a new ensemble or in one whose members are stopped.
+# Gets a leader elected, in a new ensemble or in one whose members are down.
 - name: Create the ensemble
-  ansible.builtin.include_tasks: set_up.yml
   when: zkd_is_new_ensemble
+  block:
+    - name: Issue certificates
+      ansible.builtin.import_tasks: issue.yml
 
-# With the files that they have: until a leader accepts its certificate, nothing shows that the control host has the right ones.
-- name: Start the stopped members
-  ansible.builtin.import_tasks: service.yml
-  vars:
-    zkd_service_state: started
+    - name: Set up the servers
+      ansible.builtin.include_tasks: set_up.yml
+
+# A host without data or without its membership has to wait: only a leader knows who the members are.
+- name: Mend the members that are down
+  ansible.builtin.include_tasks: revive.yml
   when:
     - zkd_host.state.epoch > 0
-    - not zkd_host.state.is_running
+    - zkd_host.state.is_configured
+    # If one serves, there is a leader that the control host cannot see, and the fault may be in the files that it would install.
+    - zkd_current_hosts | selectattr('state') | selectattr('state.is_ready') | length == 0
 
 - name: Wait for a leader
   when: not ansible_check_mode
@@ -33,7 +38,7 @@
       ansible.builtin.fail:
         msg: >-
           The control host sees no leader. {{ zkd_election.output.error | default('', true) }}
-          `zkd status` tells why. If a majority of the disks is lost for good, run recover.yml.
+          {{ zkd_hosts | zkd.ensemble.no_leader_advice }}
       when: zkd_election is failed
 
 - name: Wait for the servers that were started

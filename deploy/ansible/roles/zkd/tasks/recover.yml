@@ -7,6 +7,12 @@
     fail_msg: Every host must answer, and one must have data. If none has, run site.yml and then restore.yml.
   run_once: true
 
+- name: Refuse to choose among half-restored members
+  ansible.builtin.include_tasks: unfinished.yml
+  vars:
+    zkd_playbook: restore
+  when: zkd_hosts | zkd.ensemble.unfinished('restore') | length > 0
+
 - name: Prepare the control host
   ansible.builtin.import_tasks: prepare.yml
 
@@ -37,6 +43,14 @@
   ansible.builtin.set_fact:
     zkd_source: "{{ ansible_play_hosts | map('extract', hostvars, 'zkd_rank') | max | last }}"
 
+- name: Compare the survivor with the backup
+  ansible.builtin.include_tasks: recover_backup.yml
+  vars:
+    zkd_backup_hosts: "{{ zkd_hosts | selectattr('backup_location') }}"
+  when:
+    - zkd_backup_hosts | length > 0
+    - zkd_recover_options | select('match', '--backup(=|$)') | length == 0
+
 - name: Require the members of the survivor
   ansible.builtin.assert:
     quiet: true
@@ -47,10 +61,14 @@
     zkd_listed: "{{ zkd_current_hosts | map(attribute='id') | zip(zkd_current_hosts | map(attribute='address')) | map('join', '=') }}"
   when: inventory_hostname == zkd_source
 
+- name: Issue certificates
+  ansible.builtin.import_tasks: issue.yml
+
 - name: Ask the operator
   ansible.builtin.import_tasks: confirm.yml
   vars:
-    zkd_consequences: "{{ ['All members get the database of ' ~ zkd_source ~ '.'] + hostvars[zkd_source].zkd_survivor.output.message.splitlines() }}"
+    zkd_consequences: >-
+      {{ ['All members get the database that ' ~ zkd_source ~ ' recovers.'] + hostvars[zkd_source].zkd_survivor.output.message.splitlines() }}
 
 - name: Stop the servers
   ansible.builtin.import_tasks: service.yml
@@ -67,10 +85,15 @@
     - name: Write the files
       ansible.builtin.import_tasks: files.yml
 
+- name: Mark the recovery as unfinished
+  ansible.builtin.import_tasks: mark_unfinished.yml
+  vars:
+    zkd_playbook: recover
+
 - name: Recover the survivor
   zkd.ensemble.run:
-    argv: "{{ ['recover', '--config', zkd_config, '--yes'] + zkd_recover_options }}"
-    variables: "{{ zkd_backup_environment | to_json }}"
+    argv: "{{ ['recover', '--config', zkd_config, '--yes'] + zkd_recover_options + zkd_backup_argv | default([]) }}"
+    variables: "{{ hostvars[zkd_backup_owner | default(inventory_hostname)].zkd_backup_environment | default(zkd_backup_environment) | to_json }}"
   become: true
   when: inventory_hostname == zkd_source
 

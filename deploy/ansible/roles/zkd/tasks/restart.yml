@@ -3,6 +3,10 @@
   vars:
     zkd_drained_id: "{{ zkd_host.id }}"
 
+- name: Note that the server gets stopped
+  ansible.builtin.set_fact:
+    zkd_restarted_for: "{{ zkd_cause }}"
+
 - name: Install the package
   ansible.builtin.import_tasks: package.yml
 

@@ -1,11 +1,16 @@
+- name: Require a backup
+  ansible.builtin.fail:
+    msg: Set zkd_restore_from to the location of the backups, and zkd_restore_host, if at all, to a host of the group zkd.
+  when: zkd_restore_from is undefined or zkd_restore_host not in groups.zkd
+  run_once: true
+
 - name: Require every member
-  ansible.builtin.assert:
-    quiet: true
-    that:
-      - zkd_restore_from is defined
-      - zkd_silent_hosts | length == 0
-      - zkd_host.state.is_configured
-    fail_msg: A restore needs zkd_restore_from, and every host must answer and be set up by site.yml.
+  ansible.builtin.fail:
+    msg: Every host must answer and be set up by site.yml. That is not so for {{ (zkd_silent_hosts + zkd_bare_hosts) | join(', ') }}.
+  vars:
+    zkd_bare_hosts: "{{ zkd_current_hosts | selectattr('state') | rejectattr('state.is_configured') | map(attribute='name') }}"
+  when: (zkd_silent_hosts + zkd_bare_hosts) | length > 0
+  run_once: true
 
 - name: Find the restore point
   zkd.ensemble.run:
@@ -29,6 +34,11 @@
   ansible.builtin.import_tasks: service.yml
   vars:
     zkd_service_state: stopped
+
+- name: Mark the restore as unfinished
+  ansible.builtin.import_tasks: mark_unfinished.yml
+  vars:
+    zkd_playbook: restore
 
 # By its zxid, because "the latest state" and "2h ago" have moved since the point was shown.
 - name: Restore one member

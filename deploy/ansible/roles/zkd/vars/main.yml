@@ -49,3 +49,15 @@ zkd_fixed_settings:
 
 # A dry run of `zkd init` or `zkd cert server` writes no files.
 zkd_missing_files: "{{ 'ignore' if ansible_check_mode and not zkd_own_certificates else 'strict' }}"
+
+zkd_pem_files:
+  server.pem: "{{ zkd_server_pem }}"
+  ca.pem: "{{ zkd_ca_pem }}"
+  client-cas.pem: "{{ zkd_client_cas_pem }}"
+  superuser: "{{ zkd_superuser_pem }}"
+zkd_has_directory: "{{ (zkd_directory ~ '/ca/ensemble.toml') is file }}"
+
+# On the control host. Hosts that have lost their disks look like new ones, so only this file tells them apart.
+zkd_existence_file: "{{ zkd_directory }}/ensemble-exists"
+# On each host, while the members may have different databases.
+zkd_unfinished_file: /etc/zookeeper/conf/unfinished-playbook
