@@ -64,13 +64,15 @@ def main() -> None:
         output = json.loads(stdout)
     except ValueError:
         module.fail_json(msg=f"{command[0]} exited with status {status}, and printed no JSON: {stderr.strip()}", output={})
-    if module.params["argv"][0] == "reload":
-        for member in output.get("members", []):
-            for warning in member.get("warnings", []):
-                module.warn(f"Server {member['id']}: {warning}")
+    reloaded = output.get("members", []) if module.params["argv"][0] == "reload" else []
+    for member in reloaded:
+        for warning in member.get("warnings", []):
+            module.warn(f"Server {member['id']}: {warning}")
     changed = output.get("changed", False)
     if status != 0:
         reason = output.get("error") or output.get("message") or output.get("verdict", {}).get("text") or stderr.strip()
+        # A reload's own error only sums up those of the members.
+        reason = "; ".join(member["error"] for member in reloaded if member["error"]) or reason
         module.fail_json(msg=reason, changed=changed, output=output)
     module.exit_json(changed=changed, output=output)
 

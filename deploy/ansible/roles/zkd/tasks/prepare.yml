@@ -15,7 +15,10 @@
     - name: Check the settings
       zkd.ensemble.settings_info:
         executable: "{{ zkd_executable }}"
-        settings: "{{ zkd_base_settings | combine(zkd_settings) | zkd.ensemble.setting_lines }}"
+        settings: "{{ zkd_used_settings | items2dict | combine(zkd_settings) | zkd.ensemble.setting_lines }}"
+      vars:
+        # This key is only for a rollback to Apache, and the operator can do nothing about its warning.
+        zkd_used_settings: "{{ zkd_base_settings | dict2items | rejectattr('key', 'eq', 'serverCnxnFactory') }}"
       when: zkd_settings | length > 0
 
     # Before a renewal, which would make an old copy of the directory look current.
