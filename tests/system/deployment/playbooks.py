@@ -153,7 +153,7 @@ def check_settings(site: Site) -> str:
     before, files = site.processes(), site.files()
     # A server would start with this value, so only the reload refuses it.
     refusal = site.ansible.run("site", zkd_settings={"jute.maxbuffer": "soon"}, fails_with="keeps its previous settings").output
-    assert re.search("have failed: .*jute.maxbuffer", refusal)
+    assert re.search("The reason: .*jute.maxbuffer", refusal)
     assert site.files() == files and site.processes() == before
     # sshd has this port, which only the restart shows.
     site.ansible.run("site", zkd_settings={"clientPort": 22}, fails_with="keeps its previous settings")

@@ -58,5 +58,7 @@
 - name: Put a draining member first, and the leader last
   ansible.builtin.group_by:
     key: "{{ 'zkd_draining' if zkd_host.id in zkd_draining_ids else 'zkd_leader' if zkd_host.id == zkd_listing.output.leader else 'zkd_followers' }}"
+  # Keeps the inventory's order, so that the next run gets to an interrupted member before it changes another follower.
+  throttle: 1
   when: inventory_hostname not in zkd_plan.down
   changed_when: false

@@ -45,7 +45,7 @@
       ansible.builtin.fail:
         msg: >-
           Server {{ zkd_host.id }} keeps its previous settings and certificates, and no further member is changed.
-          The new ones have failed: {{ zkd_failure }} {{ zkd_log.stdout | default('') }}
+          The reason: {{ zkd_failure }} {{ zkd_log.stdout | default('') }}
 
 - name: Stop at this member
   ansible.builtin.fail:
