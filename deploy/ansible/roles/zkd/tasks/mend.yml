@@ -21,6 +21,18 @@
   when: zkd_plan.problems | length > 0
   run_once: true
 
+- name: Remember that the ensemble exists
+  ansible.builtin.include_tasks: remember.yml
+  when: zkd_existence_file is not file
+
+# After the membership was checked, so that a wrong inventory leaves no trace in the directory.
+- name: Issue certificates
+  ansible.builtin.import_tasks: issue.yml
+
+- name: Check the revocations
+  ansible.builtin.include_tasks: revocations.yml
+  when: not zkd_server_pem | zkd.ensemble.is_installed(zkd_host)
+
 - name: Set up the servers that are down or new
   ansible.builtin.include_tasks: set_up.yml
   when: inventory_hostname in zkd_plan.down
@@ -46,5 +58,7 @@
 - name: Put a draining member first, and the leader last
   ansible.builtin.group_by:
     key: "{{ 'zkd_draining' if zkd_host.id in zkd_draining_ids else 'zkd_leader' if zkd_host.id == zkd_listing.output.leader else 'zkd_followers' }}"
+  # Keeps the inventory's order, so that the next run gets to an interrupted member before it changes another follower.
+  throttle: 1
   when: inventory_hostname not in zkd_plan.down
   changed_when: false
