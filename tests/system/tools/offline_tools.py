@@ -27,8 +27,10 @@ CLASSES = {"zkTxnLogToolkit.sh": "org.apache.zookeeper.server.persistence.TxnLog
            "zkSnapshotComparer.sh": "org.apache.zookeeper.server.SnapshotComparer",
            "zkSnapshotRecursiveSummaryToolkit.sh": "org.apache.zookeeper.server.SnapshotRecursiveSummary"}
 LOG, SNAPSHOT, COMPARER, SUMMARY = CLASSES
-# These differ between two runs of the same tool.
-CHANGING = ((re.compile(rb" in \d+\.\d+ seconds"), b" in N seconds"), (re.compile(rb'"timestamp":\d+'), b'"timestamp":N'))
+# These differ between two runs of the same tool, or between releases of Java.
+CHANGING = ((re.compile(rb" in \d+\.\d+ seconds"), b" in N seconds"), (re.compile(rb'"timestamp":\d+'), b'"timestamp":N'),
+            # Since Java 20, a narrow no-break space precedes AM and PM. zkd prints the space of the earlier releases.
+            (re.compile(rb"\xe2\x80\xaf(?=[AP]M )"), b" "))
 STACK_TRACE = re.compile(rb"^\s+at [\w.$]+\(", re.MULTILINE)
 TOOL_SECONDS_MAX = 60
 
@@ -195,7 +197,7 @@ def compare(zkd, directory, zone, tool, arguments, typed):
     """What differs, in words; empty if nothing does."""
     environment = {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8", "TZ": zone, "HOME": "/nonexistent"}
     java = ["java", "-XX:+UseSerialGC", *servers.QUICK_START, "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
-            "-cp", servers.Apache39.class_path(), CLASSES[tool]]
+            "--enable-native-access=ALL-UNNAMED", "-cp", servers.Apache39.class_path(), CLASSES[tool]]
     ours = run([tool, *arguments], zkd, directory, environment, typed)
     apaches = run([*java, *arguments], "java", directory, environment, typed)
     differences = []
