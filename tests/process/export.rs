@@ -130,6 +130,11 @@ fn what_a_client_may_not_read_is_not_exported_by_mistake() {
     assert!(message.contains("/app/secret") && message.contains("--auth"), "{message}");
     let exported = succeed(&["export", &source, "/app", "--skip-unreadable"]);
     assert!(exported.contains("/fixed") && !exported.contains("secret"), "{exported}");
+
+    let partial = ImportFile::new(&exported);
+    let message = fail(1, &["import", &partial.name(), "--server", &source, "--delete"]);
+    assert!(message.contains("--skip-unreadable has left out"), "{message}");
+    succeed(&["import", &partial.name(), "--server", &source, "--to", "/copy"]);
 }
 
 #[test]

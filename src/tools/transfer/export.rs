@@ -301,7 +301,7 @@ impl<'a> ExportFile<'a> {
     }
 
     fn finish(mut self) -> anyhow::Result<()> {
-        format::write_end(self.written, &mut self.out)?;
+        format::write_end(self.written, self.unreadable, &mut self.out)?;
         self.out.flush()?;
         drop(self.progress);
         if self.json {

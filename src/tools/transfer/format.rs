@@ -18,6 +18,7 @@
 
 use std::borrow::Cow;
 use std::io::{self, Write};
+use std::num::NonZeroU64;
 
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::prelude::BASE64_STANDARD;
@@ -58,6 +59,8 @@ struct ExportTrailer {
     end_of_export: bool,
     #[serde(default)]
     znodes: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    skipped_unreadable: Option<NonZeroU64>,
 }
 
 /// The fields that tell the first and the last line from a znode. Other fields are ignored there: a filter that changes every
@@ -126,6 +129,8 @@ pub(super) enum ExportLine<'a> {
     /// With the number of znodes that were exported; 0 if it is not known.
     End {
         znodes: u64,
+        /// Whether the export has left out znodes that it could not read.
+        is_partial: bool,
     },
 }
 
@@ -212,8 +217,8 @@ impl Header {
 ///
 /// # Errors
 /// Those of `out`.
-pub(super) fn write_end(znodes: u64, out: &mut impl Write) -> io::Result<()> {
-    write_line(&ExportTrailer { end_of_export: true, znodes }, out)
+pub(super) fn write_end(znodes: u64, unreadable: u64, out: &mut impl Write) -> io::Result<()> {
+    write_line(&ExportTrailer { end_of_export: true, znodes, skipped_unreadable: NonZeroU64::new(unreadable) }, out)
 }
 
 impl ExportedZnode<'_> {
@@ -304,7 +309,7 @@ impl<'a> ExportLine<'a> {
         }
         marks.end_of_export.map(|_| match serde_json::from_slice::<ExportTrailer>(line) {
             Ok(_) if marks.path.is_some() => Err(LineError::Trailer("it has both end_of_export and a path".to_owned())),
-            Ok(trailer) => Ok(Self::End { znodes: trailer.znodes }),
+            Ok(trailer) => Ok(Self::End { znodes: trailer.znodes, is_partial: trailer.skipped_unreadable.is_some() }),
             Err(error) => Err(LineError::Trailer(json_fault(&error))),
         })
     }
@@ -415,10 +420,10 @@ mod tests {
         };
         let mut lines = Vec::new();
         header.write(&mut lines).expect("memory");
-        write_end(7, &mut lines).expect("memory");
+        write_end(7, 0, &mut lines).expect("memory");
         let lines: Vec<_> = lines.split(|byte| *byte == b'\n').collect();
         assert_eq!(ExportLine::parse(lines[0]).expect("valid"), ExportLine::Header(header));
-        assert_eq!(ExportLine::parse(lines[1]).expect("valid"), ExportLine::End { znodes: 7 });
+        assert_eq!(ExportLine::parse(lines[1]).expect("valid"), ExportLine::End { znodes: 7, is_partial: false });
         // A znode whose data looks like one of them is still a znode.
         for text in ["zkd_export_format", "end_of_export", r#"{"end_of_export":true}"#] {
             let odd = ExportedZnode { data: Some(Cow::Borrowed(text.as_bytes())), ..znode("/a", None) };

@@ -110,6 +110,13 @@ fn import(args: &ImportArgs) -> anyhow::Result<ExitCode> {
     let identities = SessionIdentities(remote.logins.clone());
     let mut file = ImportFile::open(args.file.as_deref(), &interrupt)?;
     let survey = Survey::read(&mut file, &identities, &interrupt)?;
+    if args.delete && survey.is_partial {
+        bail!(
+            "{} lacks the znodes that --skip-unreadable has left out, and --delete would delete them. Import without --delete, or \
+             export again with an identity that can read everything",
+            file.name()
+        );
+    }
     let root = match (&args.to, &survey.header) {
         (Some(path), _) => path.clone(),
         (None, Some(header)) => header.path.clone(),

@@ -79,6 +79,8 @@ pub(super) struct Survey {
     is_reordered: bool,
     /// The number in the last line, if there is such a line.
     exported_znodes: Option<u64>,
+    /// Whether the export has left out znodes that it could not read.
+    pub(super) is_partial: bool,
 }
 
 /// Checks the content of an export as an import does before it connects, and returns the number of znodes.
@@ -150,7 +152,10 @@ impl Survey {
                 bail!("another export begins here; import one file at a time")
             }
             ExportLine::Header(header) => (self.header, self.is_reordered) = (Some(header), index > 0),
-            ExportLine::End { znodes } => self.exported_znodes = Some(znodes),
+            ExportLine::End { znodes, is_partial } => {
+                self.exported_znodes = Some(znodes);
+                self.is_partial = is_partial;
+            }
             ExportLine::Znode(znode) => {
                 let znode = checked(znode, identities)?;
                 let needed = Perms::READ | Perms::CREATE | znode.counters.needed_perms();
