@@ -3,7 +3,7 @@
 use zkd_core::wire::ids::{Sid, Zxid};
 use zkd_core::wire::proto::ErrorCode;
 
-use crate::support::{Client, Ensemble, Server, eventually};
+use crate::support::{Client, Ensemble, Server, eventually, zkd};
 
 #[test]
 fn a_resumed_session_replaces_its_own_connection_and_a_stranger_gains_nothing() {
@@ -64,6 +64,8 @@ fn a_full_server_refuses_new_sessions_but_takes_probes_and_the_clients_of_a_fail
     let mut present = connect_all(&ensemble[leader], SESSIONS_IN_32_MIB);
     assert_eq!(Client::connect(address).err(), Some(ErrorCode::CONNECTION_LOSS));
     eventually("it says why", || ensemble[leader].log().contains("fill their share of memoryMaxBytes").then_some(()));
+    let status = || String::from_utf8_lossy(&zkd(&["status", &address.to_string()]).stdout).into_owned();
+    eventually("status says so", || status().contains("refuses new sessions").then_some(()));
 
     // The other survivor would take the other half.
     let mut moving = connect_all(&ensemble[failing], SESSIONS_IN_32_MIB / 2);
@@ -74,6 +76,7 @@ fn a_full_server_refuses_new_sessions_but_takes_probes_and_the_clients_of_a_fail
 
     drop((present, moving));
     eventually("there is room again", || Client::connect(address).ok());
+    eventually("the warning ends", || (!status().contains("refuses new sessions")).then_some(()));
 }
 
 #[test]

@@ -52,6 +52,7 @@ pub enum Warning {
     RefusedByClients { reason: String },
     RevokedCertificate,
     ClosedClientPort { address: String },
+    NoRoomForClients,
     DamagedSettings { trust: SettingsTrust },
     IgnoresSettings { protections: BTreeSet<ProtectionKind> },
     KeptProtections { protections: BTreeSet<ProtectionKind> },
@@ -217,6 +218,9 @@ impl Warning {
             }
             Self::RefusedByClients { reason } => format!("has a certificate that clients refuse ({reason})"),
             Self::RevokedCertificate => "has a revoked certificate: give it a new one".into(),
+            Self::NoRoomForClients => {
+                "refuses new sessions, because connections fill their share of its memory; add memory or members".to_owned()
+            }
             Self::ClosedClientPort { address } => format!("cannot listen for clients at {address}, so none can connect"),
             Self::RefusesNewCertificate { reason } => {
                 format!("does not use its new certificate, but would after a restart ({reason})")

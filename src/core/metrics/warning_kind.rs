@@ -83,6 +83,7 @@ impl Warning {
             | Self::DamagedFile { .. }
             | Self::CertificateExpires { .. }
             | Self::ClosedClientPort { .. }
+            | Self::NoRoomForClients
             | Self::DamagedSettings { .. }
             | Self::IgnoresSettings { .. }
             | Self::KeptProtections { .. }

@@ -60,10 +60,15 @@ impl ClientContext {
         self.connection_counts().has_room(wanted, self.connection_budget)
     }
 
-    /// The memory of all client connections.
-    #[must_use]
-    pub fn connection_bytes(&self) -> u64 {
-        self.connection_counts().bytes()
+    /// Tells the database and the reports how much memory the client connections take now.
+    pub fn publish_connection_memory(&self) {
+        let counts = self.connection_counts();
+        self.database.read().note_connection_bytes(counts.bytes());
+        // Where clients use TLS, the next one probably does too.
+        let next = ConnectionCounts { with_tls: counts.with_tls + counts.with_tls.min(1), ..counts };
+        let has_own_limit = self.limits.get().settings.connections_max.is_some();
+        let is_full = !has_own_limit && !next.has_room(ConnectionUse::NewSession, self.connection_budget);
+        self.connections.is_memory_full.store(is_full, Relaxed);
     }
 
     fn connection_counts(&self) -> ConnectionCounts {

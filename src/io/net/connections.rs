@@ -3,8 +3,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use parking_lot::Mutex;
 use zkd_core::config::Config;
@@ -45,6 +45,8 @@ pub struct Connections {
     pub own: super::OwnConnections,
     /// For the client port and the secure port: the address from a reconfiguration, if it cannot be opened there.
     pub closed_ports: Mutex<[Option<String>; 2]>,
+    /// Whether new sessions were being refused for lack of memory, at the last check.
+    pub is_memory_full: AtomicBool,
     /// The drain of this server.
     pub drain: Drain,
     /// Locked for as long as this server rebalances.

@@ -60,6 +60,9 @@ pub(super) fn member_info(view: &ServerView, reader: &PathReader) -> MemberInfo 
     warnings.extend(full_quotas.into_iter().map(|(name, path)| Warning::FullQuota { name, path }));
     let closed_ports = view.connections.closed_ports.lock().clone();
     warnings.extend(closed_ports.into_iter().flatten().map(|address| Warning::ClosedClientPort { address }));
+    if view.connections.is_memory_full.load(Relaxed) {
+        warnings.push(Warning::NoRoomForClients);
+    }
     let Now { instant: now, wall } = view.clock.now();
     let lag = if role_status.mode == Mode::Leader { Some(Millis::ZERO) } else { view.pulse.lag.at(now) };
     warnings.extend(harmful_lag(view).map(|lag| Warning::Lags { lag }));

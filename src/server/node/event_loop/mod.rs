@@ -142,7 +142,7 @@ impl EventLoop {
         let timeout = Millis(clients.limits.get().settings.sessionless_ms);
         clients.connections.expire_sessionless(timeout, now);
         let mut wakers = Vec::new();
-        clients.database.read().note_connection_bytes(clients.connection_bytes());
+        clients.publish_connection_memory();
         clients.database.read().apply_client_memory_limits(&clients.statistics.unread, &mut wakers);
         clients.statistics.unread.close_stalled(&mut wakers);
         wakers.into_iter().for_each(Waker::wake);
