@@ -131,6 +131,8 @@ impl World {
     }
 
     fn step(&mut self) {
+        // This client sends no pings, and on a busy machine the steps between two writes can outlast its session.
+        self.client.get("/app").expect("read");
         let admin = self.admin.clone();
         match self.random.u32(0..12) {
             0..3 => {
