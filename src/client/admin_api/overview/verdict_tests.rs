@@ -1,3 +1,5 @@
+//! The verdict for ensembles in each state.
+
 use std::collections::BTreeMap;
 
 use zkd_core::replication::peer::LinkTest;
@@ -71,9 +73,9 @@ fn a_member_that_the_leader_still_counts_and_that_does_not_answer_is_away() {
 #[test]
 fn a_member_that_follows_another_leader_is_not_healthy() {
     let mut members = ensemble(["follower", "leader", "follower"]);
-    members[1].info.as_mut().unwrap().id = Some(2);
+    members[1].info.as_mut().expect("present").id = Some(2);
     for (followed, level) in [(2, Level::Healthy), (5, Level::Degraded)] {
-        members[0].info.as_mut().unwrap().leader = Some(followed);
+        members[0].info.as_mut().expect("present").leader = Some(followed);
         assert_eq!(judge(&members, true).level, level);
     }
 }
@@ -81,7 +83,7 @@ fn a_member_that_follows_another_leader_is_not_healthy() {
 #[test]
 fn a_leader_that_refuses_clients_is_healthy() {
     let mut members = ensemble(["follower", "leader", "follower"]);
-    members[1].info.as_mut().unwrap().serves = false;
+    members[1].info.as_mut().expect("present").serves = false;
     assert_eq!(judge(&members, true).level, Level::Healthy);
 }
 
@@ -90,7 +92,7 @@ fn one_client_port_of_either_kind_is_needed() {
     let judge_ports = |ports: [Option<MemberPorts>; 3]| {
         let mut members = ensemble(["follower", "leader", "follower"]);
         for (member, ports) in members.iter_mut().zip(ports) {
-            member.info.as_mut().unwrap().ports = ports;
+            member.info.as_mut().expect("present").ports = ports;
         }
         judge_named(&members, &[])
     };
@@ -121,7 +123,7 @@ fn two_leaders_are_a_split_brain_unless_one_has_replaced_the_other() {
     let is_split = |(zxid, quorum): (&str, &[i64])| {
         let mut members = ensemble(["leader", "follower", "leader"]);
         for (at, zxid, quorum) in [(0, "0x200000001", &[1, 2][..]), (2, zxid, quorum)] {
-            let info = members[at].info.as_mut().unwrap();
+            let info = members[at].info.as_mut().expect("present");
             (info.zxid, info.quorum) = (zxid.to_owned(), quorum.to_vec());
         }
         judge(&members, true).level == Level::SplitBrain
@@ -204,7 +206,7 @@ fn a_member_in_trouble_is_named() {
 fn many_transactions_in_a_short_time_are_no_lag() {
     let mut members = ensemble(["follower", "leader", "follower"]);
     members[0].behind = Some(100_000);
-    members[0].info.as_mut().unwrap().lag_ms = Some(150);
+    members[0].info.as_mut().expect("present").lag_ms = Some(150);
     assert_eq!(judge(&members, true).level, Level::Healthy);
 }
 
@@ -215,7 +217,7 @@ fn the_verdict_says_if_a_lag_cannot_be_measured() {
     assert!(
         judge_named(&members, &[]).text.contains("Server 1 is behind, and its lag in seconds could not be measured")
     );
-    members[0].info.as_mut().unwrap().lag_ms = Some(150);
+    members[0].info.as_mut().expect("present").lag_ms = Some(150);
     assert_eq!(judge_named(&members, &[]).text, "Healthy: all members are up.");
 }
 
@@ -237,7 +239,7 @@ fn a_notice_degrades_the_ensemble_only_if_a_restart_would_do_harm() {
     ] {
         let text = notice.text(|_| false);
         let mut members = ensemble(["follower", "leader", "follower"]);
-        members[0].info.as_mut().unwrap().note(&notice);
+        members[0].info.as_mut().expect("present").note(&notice);
         let verdict = judge_named(&members, &[]);
         assert_eq!((verdict.level, verdict.text.matches(&text).count()), (level, 1), "{}", verdict.text);
     }
@@ -246,7 +248,7 @@ fn a_notice_degrades_the_ensemble_only_if_a_restart_would_do_harm() {
 #[test]
 fn the_reported_kind_of_a_notice_decides_and_not_its_text() {
     let response = r#"{"notices": ["is worded anew"], "warning_kinds": {"is worded anew": "cannot-reconnect"}}"#;
-    let info: MemberInfo = serde_json::from_str(response).unwrap();
+    let info: MemberInfo = serde_json::from_str(response).expect("present");
     assert_eq!(info.why_refused().map(String::as_str), Some("is worded anew"));
 }
 
@@ -254,10 +256,10 @@ fn the_reported_kind_of_a_notice_decides_and_not_its_text() {
 fn a_backup_is_overdue_only_if_no_member_knows_a_later_one() {
     let mut members = ensemble(["follower", "leader", "follower"]);
     let backup = |age_seconds, is_overdue| Some(LastBackup { age_seconds, is_overdue, ..LastBackup::default() });
-    members[0].info.as_mut().unwrap().backup = backup(600, true);
+    members[0].info.as_mut().expect("present").backup = backup(600, true);
     let Verdict { level, text } = judge_named(&members, &[]);
     assert_eq!((level, text.contains("backup is overdue")), (Level::Degraded, true), "{text}");
-    members[1].info.as_mut().unwrap().backup = backup(5, false);
+    members[1].info.as_mut().expect("present").backup = backup(5, false);
     assert_eq!(judge_named(&members, &[]).text, "Healthy: all members are up.");
 }
 
@@ -265,7 +267,7 @@ fn a_backup_is_overdue_only_if_no_member_knows_a_later_one() {
 fn writable_needs_a_quorum_that_answers() {
     for (first, level) in [("follower", Level::AtRisk), ("away", Level::Unknown)] {
         let mut members = ensemble([first, "leader", "away"]);
-        members[1].info.as_mut().unwrap().quorum = [1, 2, 3].into();
+        members[1].info.as_mut().expect("present").quorum = [1, 2, 3].into();
         assert_eq!(judge_named(&members, &[]).level, level, "{first}");
     }
 }
@@ -273,9 +275,9 @@ fn writable_needs_a_quorum_that_answers() {
 #[test]
 fn writable_needs_a_quorum_that_works() {
     let mut members = ensemble(["follower", "leader", "follower"]);
-    members[0].info.as_mut().unwrap().hangs = Some("its log makes no progress".to_owned());
+    members[0].info.as_mut().expect("present").hangs = Some("its log makes no progress".to_owned());
     assert_eq!(judge(&members, true).level, Level::AtRisk);
-    members[2].info.as_mut().unwrap().is_cut_off = true;
+    members[2].info.as_mut().expect("present").is_cut_off = true;
     assert_eq!(judge(&members, true).level, Level::Unknown);
 }
 
@@ -283,17 +285,17 @@ fn writable_needs_a_quorum_that_works() {
 fn writable_needs_commits() {
     let mut members = ensemble(["follower", "leader", "follower"]);
     for at in [0, 2] {
-        members[at].info.as_mut().unwrap().stalls = true;
+        members[at].info.as_mut().expect("present").stalls = true;
     }
     assert_eq!(judge(&members, true).level, Level::Unknown, "an Apache leader tells nothing");
-    members[1].info.as_mut().unwrap().stalls = true;
+    members[1].info.as_mut().expect("present").stalls = true;
     assert_eq!(judge(&members, true).level, Level::Failed);
 }
 
 #[test]
 fn an_apache_leader_without_followers_that_answer_is_not_known_to_be_writable() {
     let mut members = ensemble(["away", "leader", "away"]);
-    members[1].info.as_mut().unwrap().quorum.clear();
+    members[1].info.as_mut().expect("present").quorum.clear();
     assert_eq!(judge(&members, true).level, Level::Unknown);
 }
 
@@ -303,7 +305,7 @@ fn tested(others: &[(i64, i64, LinkTest)]) -> Vec<Member> {
     for (from, member) in (1..).zip(&mut members) {
         let mut tests: BTreeMap<_, _> = (1..=5).map(|to| (to, LinkTest::Passed)).collect();
         tests.extend(others.iter().filter(|test| test.0 == from).map(|(_, to, result)| (*to, result.clone())));
-        let info = member.info.as_mut().unwrap();
+        let info = member.info.as_mut().expect("present");
         info.members = (1..=5).map(|id| KnownMember { id, voter: true, ..KnownMember::default() }).collect();
         info.link_tests = Some(tests);
     }
@@ -335,7 +337,7 @@ fn a_voter_whose_links_fail_counts_for_no_tolerance() {
 fn a_voter_without_tests_is_marked_and_counts_as_before() {
     let mut members =
         tested(&[(1, 3, LinkTest::Untested), (2, 3, LinkTest::Failed("from before its rollback".to_owned()))]);
-    members[2].info.as_mut().unwrap().link_tests = None;
+    members[2].info.as_mut().expect("present").link_tests = None;
     note_failed_links(&mut members);
     let text = "Healthy: all members are up. Not tested: whether new connections to and from server 3 work.".to_owned();
     assert_eq!(judge_named(&members, &[]), Verdict { level: Level::Healthy, text });
@@ -344,7 +346,7 @@ fn a_voter_without_tests_is_marked_and_counts_as_before() {
 #[test]
 fn a_notice_without_a_kind_stops_a_rolling_restart() {
     let mut members = ensemble(["follower", "leader", "follower"]);
-    members[0].info.as_mut().unwrap().notices.insert("has some trouble".to_owned());
+    members[0].info.as_mut().expect("present").notices.insert("has some trouble".to_owned());
     assert_eq!(judge_named(&members, &[]).level, Level::Degraded);
 }
 
@@ -352,7 +354,7 @@ fn a_notice_without_a_kind_stops_a_rolling_restart() {
 fn the_findings_are_the_sentences_of_the_verdict() {
     let known = [1, 2, 3].map(|id| KnownMember { id, ..KnownMember::default() });
     let mut members = ensemble(["follower", "leader", "away"]);
-    let info = members[0].info.as_mut().unwrap();
+    let info = members[0].info.as_mut().expect("present");
     info.notices.insert("has an expired certificate or CA".to_owned());
     info.warning_kinds.insert("has an expired certificate or CA".to_owned(), zkd_core::metrics::WarningKind::Other);
     let Assessment { summary, findings } = assess_named(&members, &known);
