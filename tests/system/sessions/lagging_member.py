@@ -42,10 +42,14 @@ def names_lag(overview: dict[str, Any]) -> bool:
     return " lags " in overview["verdict"]["text"]
 
 
-def write_burst(writer: Client) -> None:
+def write_burst(writer: Client, reader: Client) -> None:
+    """The reader sends no pings, so it reads meanwhile: on a busy machine, the burst can take as long as its session."""
     for _ in range(BURST_WRITES):
         writer.send("setData", set_data_body("/bulk", BURST_VALUE))
-    assert_equal("the errors of the burst", {writer.receive()[2] for _ in range(BURST_WRITES)}, {0})
+        reader.get("/state")
+    for _ in range(BURST_WRITES):
+        assert_equal("the error of a write", writer.receive()[2], 0)
+        reader.get("/state")
     writer.set("/state", b"new")
 
 
@@ -58,7 +62,7 @@ def check(binary: str, ensemble: Ensemble) -> str:
     reader = ensemble[OBSERVER].connect(timeout_ms=1000 * SESSION_SECONDS)
     reader.create("/alive", flags=EPHEMERAL)
 
-    write_burst(writer)
+    write_burst(writer, reader)
     began = time.monotonic()
     overviews = []
 
