@@ -94,6 +94,22 @@ fn the_holder_of_a_lock_is_found_and_closed_through_any_member() {
 }
 
 #[test]
+fn a_list_that_a_small_server_cuts_short_is_called_incomplete() {
+    const ROWS_MAX: usize = 2621;
+    let settings = "memoryMaxBytes=256M\nforceSync=no\nminSessionTimeout=600000\nmaxSessionTimeout=600000\n";
+    let server = Server::standalone(&format!("{OPEN_ADMIN_SERVER}{settings}"));
+    // A session that owns an ephemeral is listed without a connection, so the test needs few sockets.
+    let leave_session = |number: usize| {
+        server.connect().create_with(&format!("/e{number}"), "", EPHEMERAL, OPEN_ACL).expect("created");
+    };
+    (0..ROWS_MAX).for_each(leave_session);
+    assert_eq!(session_json(&server, &["list", "--limit", "10000"])["complete"], true);
+    leave_session(ROWS_MAX);
+    expect(&server, &["list", "--limit", "10000"], 1, &["only 2621 of its 2622 sessions", "--path"]);
+    expect(&server, &["list", "--limit", "2621"], 0, &["2621 of 2622 sessions"]);
+}
+
+#[test]
 fn lists_are_filtered_bounded_and_escaped() {
     let server = Server::standalone(OPEN_ADMIN_SERVER);
     let [mut odd, mut busy] = [(); 2].map(|()| server.connect());

@@ -167,6 +167,16 @@ fn list(remote: &Remote, args: &SessionListArgs) -> anyhow::Result<ExitCode> {
         detached: surveyor.is_some_and(|surveyor| std::ptr::eq(surveyor, member)),
         ..request.clone()
     })?;
+    for (member, list) in &responses {
+        let rows = list.sessions.len();
+        if rows < list.matching.min(args.limit as usize) {
+            gaps.push(format!(
+                "{} has the memory to list only {rows} of its {} sessions; select some with --address, --user or --path",
+                member.name(),
+                list.matching
+            ));
+        }
+    }
     let answered: Vec<_> = responses.iter().filter_map(|(member, _)| member.id).collect();
     let all = request.merge(responses.into_iter().map(|(_, list)| list));
     if all.sessions.iter().any(|row| !row.connected) {
