@@ -28,8 +28,12 @@ struct Deferrable(Waker);
 
 impl Wake for Deferrable {
     fn wake(self: Arc<Self>) {
-        let is_deferred =
-            DEFERRED.with_borrow_mut(|deferred| deferred.as_mut().map(|tasks| tasks.push(self.0.clone())).is_some());
+        // The task is woken after the borrow has ended, because its waker may come back here.
+        let is_deferred = DEFERRED.with_borrow_mut(|deferred| {
+            let Some(tasks) = deferred else { return false };
+            tasks.push(self.0.clone());
+            true
+        });
         if !is_deferred {
             self.0.wake_by_ref();
         }

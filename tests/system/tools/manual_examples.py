@@ -35,6 +35,7 @@ NOT_RUN = {
     "ansible.md: Set up an ensemble": "needs SSH and systemd; see deployment/playbooks.py",
     "ansible.md: Restore a backup": "needs SSH and systemd; see deployment/playbooks.py",
     "ansible.md: Recover after losing a majority": "needs SSH and systemd; see deployment/playbooks.py",
+    "ansible.md: After losing all hosts": "needs SSH and systemd; see deployment/playbooks.py",
     "backup.md: Run it as a service": "needs systemd; deployment/packages.py enables that service",
     "backup-storage.md: Back up to object storage": "needs an AWS account; storage/backup_bucket.py uses a local S3 server",
     "connecting.md: Through a tunnel or a published port": "needs sshd; see tests/process/tunnels.rs",

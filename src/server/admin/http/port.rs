@@ -284,7 +284,7 @@ pub(super) async fn serve_requests(
         () = revoked, if caller.certificate_id.is_some() => {}
         () = close.notified() => tracing::warn!(
             %from,
-            "closing an HTTP connection that is not reading its response: unsent responses fill their share of memoryMaxBytes"
+            "closing the HTTP connection whose response has waited longest: unsent responses fill their share of memoryMaxBytes"
         ),
     }
 }
