@@ -9,6 +9,7 @@ import json
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from typing import Any
 
 from support.client import Client
@@ -42,14 +43,13 @@ def names_lag(overview: dict[str, Any]) -> bool:
     return " lags " in overview["verdict"]["text"]
 
 
-def write_burst(writer: Client, reader: Client) -> None:
-    """The reader sends no pings, so it reads meanwhile: on a busy machine, the burst can take as long as its session."""
+def write_burst(writer: Client, meanwhile: Callable[[], object] = lambda: None) -> None:
     for _ in range(BURST_WRITES):
         writer.send("setData", set_data_body("/bulk", BURST_VALUE))
-        reader.get("/state")
+        meanwhile()
     for _ in range(BURST_WRITES):
         assert_equal("the error of a write", writer.receive()[2], 0)
-        reader.get("/state")
+        meanwhile()
     writer.set("/state", b"new")
 
 
@@ -62,7 +62,8 @@ def check(binary: str, ensemble: Ensemble) -> str:
     reader = ensemble[OBSERVER].connect(timeout_ms=1000 * SESSION_SECONDS)
     reader.create("/alive", flags=EPHEMERAL)
 
-    write_burst(writer, reader)
+    # The reader sends no pings, and on a busy machine the burst can take as long as its session.
+    write_burst(writer, meanwhile=lambda: reader.get("/state"))
     began = time.monotonic()
     overviews = []
 
