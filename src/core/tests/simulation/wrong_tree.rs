@@ -1,5 +1,5 @@
 //! One member's tree goes wrong in memory, and it may be the leader's. A snapshot can spread it, as in Apache. But no right tree is
-//! repaired, and in the end there is an alarm exactly if the trees differ.
+//! repaired without an operator's word, and in the end there is an alarm exactly if the trees differ.
 //!
 //! The fault changes the data of `/zookeeper`, which is in the digest and which no client reads.
 
@@ -35,6 +35,8 @@ pub(crate) struct WrongTree {
     /// Since when the alarms have not fitted the trees at the end of the run.
     misreported_since: Option<Us>,
     has_operator_accepted: bool,
+    /// The operator does not compare the trees first, and has accepted the wrong one.
+    is_accepted: bool,
     /// Since when a member has taken no clients because of its tree, at the end of the run.
     withheld_since: Option<Us>,
 }
@@ -92,8 +94,10 @@ impl World {
         if !matches!(output, Output::Repair(RepairStep::Begin(..))) || self.servers[node].is_repairing {
             return;
         }
+        let voters_with_it = (0..self.plan.voters).filter(|voter| self.has_wrong_tree(*voter)).count();
+        let is_operators_choice = self.wrong_tree.is_accepted && 2 * voters_with_it > self.plan.voters;
         assert!(
-            self.has_wrong_tree(node) || self.wrong_tree.was_unanimous,
+            self.has_wrong_tree(node) || self.wrong_tree.was_unanimous || is_operators_choice,
             "[wrong tree] {} gives up a right tree",
             self.name(node)
         );
@@ -185,6 +189,7 @@ impl World {
 
     fn accept_tree_of(&mut self, node: usize, refusal: &str) {
         self.trace(|world| format!("the operator accepts the tree of {}", world.name(node)));
+        self.wrong_tree.is_accepted |= self.has_wrong_tree(node);
         self.die(node, Death::Kill);
         follow_step(&self.disk(node), refusal);
         self.phase_since = self.now;
