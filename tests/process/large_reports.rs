@@ -143,3 +143,31 @@ fn a_stuck_caller_is_disconnected_and_a_slow_one_is_not() {
     assert!(read(slow) == whole[begun..]);
     assert!(read(stuck).len() < whole.len());
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn reports_take_turns_and_only_stalled_callers_lose_theirs() {
+    // The memory has room for eight reports.
+    let (server, paths) = (start("memoryMaxBytes=268435456\nmaxClientCnxns=0\n"), paths(1000));
+    let watchers = [(); 12].map(|()| watcher(&server, &paths));
+    let whole = watchers.each_ref().map(|client| format!("{}\n{}", client.session, indented(&paths))).concat() + "\n";
+    let count = |mut stream| std::io::copy(&mut stream, &mut std::io::sink()).expect("a response");
+    std::thread::scope(|scope| {
+        let readers = [(); 12].map(|()| scope.spawn(|| count(word(&server, "wchc"))));
+        assert!(readers.into_iter().all(|reader| reader.join().expect("read") == whole.len() as u64));
+    });
+
+    let before = server.peak_kib();
+    let stalled = [(); 8].map(|()| word(&server, "wchc"));
+    assert!(read(word(&server, "stat")).contains("Mode: standalone"));
+    eventually("a caller has lost its turn", || {
+        server.log().contains("has stopped reading the response").then_some(())
+    });
+    let _waiting = [(); 400].map(|()| {
+        let mut stream = TcpStream::connect(SocketAddr::from(server.client_address())).expect("connected");
+        stream.write_all(b"wchc").expect("sent");
+        stream
+    });
+    assert!(stalled.into_iter().any(|stream| read(stream).len() < whole.len()));
+    assert!(server.peak_kib() < before + 15_000, "from {before} to {} KiB", server.peak_kib());
+}

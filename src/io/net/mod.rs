@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 pub use client_port::{ClientPort, ClientPortConfig, ListenError, check_port_free, listen};
+pub use connection::report::ReportTurns;
 pub use connections::{Connections, is_own_connection};
 pub use descriptors::{DescriptorReserve, PortKind};
 pub use drain::{Departure, DepartureState, Drain, DrainPhase};
@@ -115,6 +116,8 @@ pub struct ClientContext {
     pub event_loop: Arc<dyn ClientEventSink>,
     /// Answers four-letter words.
     pub words: Arc<dyn FourLetterWords>,
+    /// What the long responses to those wait for.
+    pub report_turns: ReportTurns,
     /// The clock.
     pub clock: Arc<dyn Clock>,
     /// All client connections.

@@ -125,6 +125,12 @@ impl ServerView {
         usize::try_from(zkd_core::config::MemoryBudget::admin_bytes_of(total)).unwrap_or(usize::MAX)
     }
 
+    /// What the unsent responses of each HTTP port may take, and those to four-letter words. The rest of
+    /// [that memory](Self::admin_bytes_max) is for the response that is being built.
+    pub(crate) fn unsent_bytes_max(&self) -> usize {
+        self.admin_bytes_max() / 4
+    }
+
     /// The role of the server.
     #[must_use]
     pub fn mode(&self) -> Mode {

@@ -12,7 +12,7 @@ use zkd_core::replication::peer::{Mode, RoleStatus};
 use zkd_core::time::Instant;
 use zkd_core::wire::ids::Zxid;
 use zkd_io::disk::VERSION_DIR;
-use zkd_io::net::{ClientContext, Clock, Connections, Throttles};
+use zkd_io::net::{ClientContext, Clock, Connections, ReportTurns, Throttles};
 use zkd_io::security::tls::Tls;
 
 use super::config::settings::{ServerSettings, absolute};
@@ -79,6 +79,7 @@ pub(super) fn client_context(
         database: Arc::clone(&view.database),
         event_loop: Arc::new(event_loop.clone()),
         words: Arc::new(FourLetterCommands::new(view.clone())),
+        report_turns: ReportTurns::new(view.unsent_bytes_max()),
         clock: Arc::clone(&view.clock),
         connections: Arc::clone(&view.connections),
         statistics: Arc::clone(&view.statistics),

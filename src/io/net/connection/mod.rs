@@ -4,7 +4,7 @@
 //! [`requests`] passes what has arrived to the core, which decides what waits.
 
 mod dead_host;
-mod report;
+pub(super) mod report;
 mod requests;
 
 use std::cell::{Cell, RefCell};
@@ -88,7 +88,7 @@ pub(super) struct ConnectionIo {
     /// Runs until the intake's next pass is due.
     intake_timer: Option<Pin<Box<Sleep>>>,
     /// Set while a four-letter word is answered in slices.
-    report: Option<Box<report::ReportOutput>>,
+    report: Option<Box<report::Report>>,
     /// Runs while the connection is to be closed and has output left.
     last_output_timer: Option<Pin<Box<Sleep>>>,
 }

@@ -86,14 +86,9 @@ struct MetricsService {
     view: ServerView,
 }
 
-/// What the unsent responses of one HTTP port may take. The rest of the admin server's share is for the response that is being built.
-fn unsent_bytes_max(view: &ServerView) -> usize {
-    view.admin_bytes_max() / 4
-}
-
 impl HttpHandler for MetricsService {
     fn unsent_bytes_max(&self) -> usize {
-        unsent_bytes_max(&self.view)
+        self.view.unsent_bytes_max()
     }
 
     async fn answer(&self, request: Request<Incoming>, _: Caller) -> Response<Content> {

@@ -190,7 +190,7 @@ const METHODS: &str = "GET, HEAD, POST, TRACE, OPTIONS";
 
 impl HttpHandler for Admin {
     fn unsent_bytes_max(&self) -> usize {
-        super::unsent_bytes_max(&self.view)
+        self.view.unsent_bytes_max()
     }
 
     fn is_revoked(&self, caller: &Caller) -> bool {

@@ -72,6 +72,8 @@ const HEADERS: [(&str, &str); 6] = [
 pub(super) struct Console {
     pub(super) logins: Arc<ConsoleLogins>,
     reports: MemberReports,
+    /// Held while the members' lists of sessions are collected. Each can take megabytes, so one request at a time has them.
+    session_lists: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Deserialize)]

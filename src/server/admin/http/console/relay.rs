@@ -13,6 +13,7 @@ use futures_util::future::join_all;
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::sync::Mutex;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::interval;
 use zkd_client::admin_api::access::AccessList;
@@ -72,7 +73,9 @@ pub(in super::super) async fn act(HttpCall { admin, visitor, request, .. }: Http
     let overview = admin.console.reports.members(view).await;
     let connector = Connector { timeout: Some(SILENCE_MAX), ..visitor.console_login()?.connector(view) };
     let (lines, rest) = mpsc::channel(LINES_MAX);
-    let relay = Relay { view: view.clone(), overview, route, visitor: visitor.clone(), connector, lines };
+    let session_lists = Arc::clone(&admin.console.session_lists);
+    let relay =
+        Relay { view: view.clone(), overview, route, visitor: visitor.clone(), connector, lines, session_lists };
     // When the response is dropped, the members see their caller disconnect.
     tokio::spawn(async move {
         tokio::select! {
@@ -93,6 +96,7 @@ struct Relay {
     visitor: Visitor,
     connector: Connector,
     lines: Sender<Bytes>,
+    session_lists: Arc<Mutex<()>>,
 }
 
 impl Relay {
@@ -102,10 +106,10 @@ impl Relay {
             let _gone = self.lines.send(line(&json!({ "merged": self.rebalance(calls).await }))).await;
             return;
         }
+        let lists_sessions = self.route.primary() == ListSessions::NAME;
+        let _turn = if lists_sessions { Some(self.session_lists.lock().await) } else { None };
         let results = join_all(calls.iter().map(|(id, parameters)| self.call(*id, parameters))).await;
-        if self.route.primary() == ListSessions::NAME
-            && let Ok(request) = ListSessions::read(parameters)
-        {
+        if lists_sessions && let Ok(request) = ListSessions::read(parameters) {
             let merged =
                 request.merge(results.into_iter().filter_map(|(_, list)| serde_json::from_value(list.ok()?).ok()));
             let _gone = self.lines.send(line(&json!({ "merged": merged }))).await;
