@@ -136,6 +136,10 @@ fn acls_and_chroots_apply() {
     assert_eq!(object(&server, "put /app/drop new")["changed"], true);
     printed(&server, "rm /app/drop");
     refuse(&server, "ls -R /app", "cannot list the children of /app/secret");
+    printed(&server, "put /app/tail/last x --parents");
+    let listed = run(&server, "ls -R /app").stdout;
+    assert!(listed.ends_with(b"/app/tail/last\n"), "the list goes on after a refusal");
+    printed(&server, "rm -r /app/tail");
     refuse(&server, "rm -r /app", "nothing was changed");
     assert_eq!(object(&server, "ls /app")["children"], json!(["open", "secret"]));
 

@@ -7,8 +7,9 @@ use clap::Args;
 use serde_json::json;
 use zkd_client::Watch;
 use zkd_client::tree::{StatReader, TreeWalk, WalkedZnode};
-use zkd_io::terminal::safe_text::json_document;
-use zkd_io::terminal::{LineBuffer, print_text};
+use zkd_core::wire::proto::ErrorCode;
+use zkd_io::terminal::safe_text::{Safe, json_document};
+use zkd_io::terminal::{LineBuffer, print_error_line, print_text};
 
 use super::super::connect::explain_listing;
 use super::{Session, in_session};
@@ -58,11 +59,17 @@ fn each_child(session: &Session<'_>, path: &str, take: &mut dyn FnMut(String)) -
 fn each_descendant(session: &Session<'_>, root: &str, take: &mut dyn FnMut(String)) -> anyhow::Result<()> {
     let mut walk = TreeWalk::new(session.client, root, StatReader);
     ensure!(walk.next().is_some(), "{root} does not exist");
+    let mut refused = Vec::new();
     for walked in walk {
         session.interrupt.check()?;
-        // The parent has shown this name. If the znode cannot be read, the walk fails when it lists the children.
-        let WalkedZnode { path, .. } = walked.map_err(|error| explain_listing(session.client, error))?;
-        take(path);
+        match walked {
+            // The parent has shown this name. If the znode cannot be read, the walk fails when it lists the children.
+            Ok(WalkedZnode { path, .. }) => take(path),
+            Err(error) if error.cause.is(ErrorCode::NO_AUTH) => refused.push(error),
+            Err(error) => return Err(explain_listing(session.client, error).context("the list is incomplete")),
+        }
     }
-    Ok(())
+    let Some(last) = refused.pop() else { return Ok(()) };
+    refused.iter().for_each(|error| print_error_line(format!("zkd: {}", Safe(&error.to_string()))));
+    Err(explain_listing(session.client, last).context("the list is incomplete"))
 }
