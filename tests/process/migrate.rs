@@ -132,6 +132,30 @@ fn migrate_check_reports_a_members_data_under_a_standalone_configuration() {
 }
 
 #[test]
+fn migrate_check_finds_the_upgrade_steps_in_files_and_settings() {
+    let root = tempfile::tempdir().expect("a directory");
+    let (data, mut server) = (root.path().join("data"), crate::support::Server::standalone(""));
+    server.connect().create("/a", "").expect("created");
+    assert!(server.stop().success());
+    copy(&server.data_dir(), &data);
+    copy(&data.join("version-2"), &data.join("version-2.saved.1"));
+    let report = check_with(root.path(), "", &[]);
+    assert!(report.ready, "a saved database without later transactions is harmless: {report:?}");
+
+    fs::write(data.join("version-2.saved.1/snapshot.ffff"), "").expect("written");
+    fs::write(data.join("version-2/acceptTree"), "").expect("written");
+    let report = check_with(root.path(), "logLevel=info,zkd::zab=debug\npeerTimeoutMs=5000\n", &[]);
+    for (list, text) in [
+        (&report.problems, "version-2.saved.1 has later transactions"),
+        (&report.warnings, "acceptTree is ignored"),
+        (&report.warnings, "names the module zkd::zab"),
+        (&report.notes, "peerTimeoutMs is above its default"),
+    ] {
+        assert!(list.iter().any(|finding| finding.contains(text)), "{text}: {report:?}");
+    }
+}
+
+#[test]
 fn migrate_check_reports_a_torn_log_and_does_not_repair_it() {
     let root = sample("393-torn-cut");
     let before = state(&root.path().join("data"));

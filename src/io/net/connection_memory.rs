@@ -51,6 +51,12 @@ impl ConnectionCounts {
     }
 }
 
+/// How many sessions a server admits without `maxCnxns`, if all of them use TLS or none does.
+#[must_use]
+pub const fn sessions_max(budget: ConnectionBudget, has_tls: bool) -> u64 {
+    budget.sessions / (CONNECTION_BYTES + if has_tls { TLS_BYTES } else { 0 })
+}
+
 impl ClientContext {
     /// Whether the memory permits one more connection.
     pub(super) fn has_memory_for(&self, wanted: ConnectionUse) -> bool {

@@ -30,6 +30,7 @@ use std::sync::atomic::AtomicBool;
 
 pub use client_port::{ClientPort, ClientPortConfig, ListenError, check_port_free, listen};
 pub use connection::report::ReportTurns;
+pub use connection_memory::sessions_max;
 pub use connections::{Connections, is_own_connection};
 pub use descriptors::{DescriptorReserve, PortKind};
 pub use drain::{Departure, DepartureState, Drain, DrainPhase};

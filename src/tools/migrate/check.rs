@@ -19,7 +19,7 @@ use super::logins::{check_certificates, check_sasl, revocation_problem};
 use super::processes::{RunningProcess, lock_holder};
 use super::report::{Detail, KeysByEffect, MigrationReport};
 use super::takeover::{Subject, Takeover};
-use super::{admin_commands, java_only, live_data, ports, rollback, shared_settings};
+use super::{admin_commands, java_only, live_data, ports, rollback, shared_settings, upgrade_steps};
 
 /// The arguments of `zkd migrate check`.
 #[derive(Debug, Default, Args)]
@@ -117,6 +117,9 @@ impl Takeover<'_> {
             return Ok(MigrationReport { problems: vec![problem], warnings: Vec::new(), lacks_data: false, ..report });
         }
         self.check_admin_commands(&config, &tree, release, &mut report);
+        if matches!(self.subject, Subject::RunningZkd | Subject::StoppedZkd) {
+            upgrade_steps::report(Path::new("/"), &config.with_shared(&tree.shared).0, tree.last_zxid, &mut report);
+        }
         report.lines_to_add.extend(report.additions.iter().map(|(key, value)| format!("{key}={value}")));
         report.warnings.extend(apache_release::newcomer_warning(&config));
         report.rollback = rollback::advice(&config, &tree, &self.comparison, &self.apache, release);

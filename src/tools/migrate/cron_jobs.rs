@@ -217,7 +217,7 @@ fn commands(file: &Path) -> String {
     text.lines().filter(is_command).flat_map(|line| [line, "\n"]).collect()
 }
 
-fn words(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| c.is_whitespace() || "`=|&()<>".contains(c)).filter(|word| !matches!(*word, "" | "$"))
 }
 

@@ -22,6 +22,7 @@ use zkd_core::replication::peer::DatabaseLoader;
 use zkd_core::replication::zab::EnsembleRecord;
 use zkd_core::wire::ids::{SessionId, Zxid};
 use zkd_io::disk::{OpenError, ReadOnlyDisk};
+use zkd_io::net::sessions_max;
 use zkd_server::node::{ServerSettings, recovery_advice};
 
 use super::admin_commands::RootAcl;
@@ -136,6 +137,7 @@ fn check_data(
     data.data_max_bytes = check_data_limit(data.data_bytes, settings, report);
     data.ephemerals = database.tree().num_ephemerals();
     data.sessions = database.sessions().len();
+    report.warnings.extend(sessions_warning(&data, settings));
     data.digest = settings.config.digest.then(|| format!("{:#x}", database.tree().digest()));
     let shared = check_shared_settings(config, &disk, &database, report);
     report.notes.extend(config.with_shared(&shared).0.shared_doubts());
@@ -212,6 +214,21 @@ fn check_shared_settings(
     };
     findings.push(format!("when zkd starts, it {}", Warning::DamagedSettings { trust }.text(|_| true)));
     in_force.values
+}
+
+/// Compares a member's even share of the sessions with the connections that its memory has room for.
+fn sessions_warning(data: &Data, settings: &ServerSettings) -> Option<String> {
+    let config = &settings.config;
+    let has_tls = config.tls.client_port.is_some();
+    let room = sessions_max(settings.budget.connections(data.data_bytes), has_tls);
+    let share = data.sessions.div_ceil(config.members.servers.len().max(1)) as u64;
+    let kind = if has_tls { "TLS" } else { "plaintext" };
+    (share > room && config.connections_max.is_none()).then(|| {
+        format!(
+            "there are about {share} sessions for each server, and the memory has room for {room} {kind} connections, so zkd \
+             may refuse new sessions; give the server more memory, or set maxCnxns"
+        )
+    })
 }
 
 /// Compares the size of the tree with the data limit, and returns that.

@@ -26,6 +26,7 @@ mod switch;
 mod takeover;
 mod trial;
 mod units;
+mod upgrade_steps;
 mod zkd_launch;
 
 use std::fmt::Display;
