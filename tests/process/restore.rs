@@ -421,6 +421,33 @@ fn a_majority_that_was_skipped_undoes_the_restore_only_after_the_printed_step() 
 }
 
 #[test]
+fn a_member_that_was_skipped_does_not_undo_the_restore_of_an_empty_tree() {
+    let mut ensemble = Ensemble::start(3, "");
+    let all = [1, 2, 3].map(Sid);
+    let mut client = ensemble[Sid(1)].connect();
+    client.create("/bad", "").expect("created");
+    let point = Zxid(client.get("/bad").expect("there").1.czxid).to_string();
+    for sid in all {
+        ensemble[sid].connect().sync().expect("there is a leader");
+    }
+    all.into_iter().for_each(|sid| assert!(ensemble[sid].stop().success()));
+    let source = ensemble[Sid(1)].data_dir();
+    for sid in [Sid(2), Sid(3)] {
+        let config = ensemble[sid].config_file();
+        succeed(&["restore", text(&source), "--before", &point, "--config", text(&config), "--force"]);
+    }
+    all.into_iter().for_each(|sid| ensemble[sid].launch());
+    eventually("the skipped member refuses", || ensemble[Sid(1)].log().contains("have diverged").then_some(()));
+    for _restart in 0..2 {
+        let found =
+            eventually("it serves", || Some(Client::connect(ensemble[Sid(2)].client_address()).ok()?.get("/bad")));
+        assert_eq!(found.map(drop), Err(ErrorCode::NO_NODE));
+        [Sid(2), Sid(3)].into_iter().for_each(|sid| assert!(ensemble[sid].stop().success()));
+        [Sid(2), Sid(3)].into_iter().for_each(|sid| ensemble[sid].launch());
+    }
+}
+
+#[test]
 fn a_member_that_was_restored_to_a_later_point_than_the_others_keeps_it() {
     let mut ensemble = Ensemble::start(3, "");
     let all = [1, 2, 3].map(Sid);

@@ -9,13 +9,16 @@ use tracing::{error, info, warn};
 use super::committed_zxid::read_committed;
 use super::inspection::{Inspection, Inspector};
 use super::needed_files::NeededFiles;
+use super::new_database::NewDatabase;
 use super::progress::Progress;
 use super::replacement::settle_earlier_replacement;
 use super::{FilesConfig, ServerDisk, ServerFiles, SharedDisk};
 use crate::database::storage::consent::{Consent, INITIALIZE_FILE, remove_initialize_file};
 use crate::database::storage::disk::is_own_unfinished_file;
-use crate::database::storage::epochs::{EpochError, open_epochs, standalone_epochs};
-use crate::database::storage::flushed_zxid::create_flushed;
+use crate::database::storage::epochs::{
+    EpochError, EpochFile, is_epoch_of_restore, open_epochs, read_epoch, standalone_epochs, write_epoch,
+};
+use crate::database::storage::flushed_zxid::{create_flushed, last_recorded};
 use crate::database::storage::misnamed_files::{describe, misnamed_files};
 use crate::database::storage::recovery::{DatabaseOrigin, RecoveryError};
 use crate::database::storage::repair::{RepairCause, RepairHistory};
@@ -94,6 +97,8 @@ impl<D: SharedDisk> ServerFiles<D> {
         loader.after_snapshot = Some(Box::new(after_snapshot));
         let consent = Consent::read(disk, disk.describe(Dir::DataRoot, INITIALIZE_FILE), config.member);
         let consent = consent.map_err(RecoveryError::Io)?;
+        // An accepted loss removes this record.
+        let recorded = last_recorded(disk)?;
         let mut inspector = Inspector::new(disk, &config, consent, may_repair(&config, &repairs, wall), wall);
         let Inspection { recovered, damage, remains, loss, mut record } = inspector.load(&mut loader)?;
         for note in &recovered.notes {
@@ -137,7 +142,14 @@ impl<D: SharedDisk> ServerFiles<D> {
             files.write_last_logged();
             // If this fails, the next start may take an interrupted write for damage, which loses nothing.
             let _best_effort = create_flushed(disk);
-            if files.config.is_member() { open_epochs(disk, last)? } else { standalone_epochs(disk, last) }
+            if files.config.is_member() {
+                open_epochs(disk, last)?
+            } else {
+                if has_accepted_loss {
+                    skip_lost_zxids(disk, last.max(recorded.unwrap_or_default()))?;
+                }
+                standalone_epochs(disk, last)
+            }
         };
         let committed = load_committed(disk, epochs.accepted)?;
         // A zxid that damage has raised must not keep the file from being written.
@@ -160,6 +172,18 @@ impl<D: SharedDisk> ServerFiles<D> {
         let repair = RepairState { is_enabled, history: repairs, damage, remains, loss, committed, suspicion };
         Ok(Started { files, state, repair, damaged_files })
     }
+}
+
+/// L4: a standalone server goes on in the epoch that a restore would choose, above all zxids that clients may have seen.
+///
+/// A former member does not: back in its ensemble, it would win the election with a history that the others refuse.
+fn skip_lost_zxids(disk: &dyn Disk, seen: Zxid) -> Result<(), EpochError> {
+    let accepted = read_epoch(disk, EpochFile::Accepted).ok().flatten().unwrap_or_default();
+    let was_member = accepted > 0 && !is_epoch_of_restore(accepted);
+    let next = NewDatabase::after_epoch(seen.epoch().max(accepted));
+    let Some(next) = next.filter(|_| !was_member) else { return Ok(()) };
+    write_epoch(disk, EpochFile::Accepted, next.zxid.epoch())?;
+    write_epoch(disk, EpochFile::Current, next.zxid.epoch())
 }
 
 /// Removes unfinished snapshots and logs.

@@ -29,7 +29,8 @@ fn a_standalone_server_without_its_log_starts_only_after_the_operator_accepts_th
     assert_eq!(client.get("/a").expect("still there").0, "1");
     client.create("/b", "").expect("created");
     // No write waits for the record in dataDir, and only that can show the loss.
-    let zxid = format!("{:016x}", client.get("/b").expect("there").1.czxid);
+    let lost = client.get("/b").expect("there").1.czxid;
+    let zxid = format!("{lost:016x}");
     let record = server.data_dir().join("version-2/committedZxid");
     eventually("it is recorded", || fs::read_to_string(&record).ok().filter(|text| text.contains(&zxid)));
     server.kill();
@@ -38,9 +39,18 @@ fn a_standalone_server_without_its_log_starts_only_after_the_operator_accepts_th
     run_step(&printed_step(&server.refused_start()));
     server.start();
     assert!(!marker.exists());
-    assert_eq!(server.connect().get("/b").map(drop), Err(ErrorCode::NO_NODE));
+    assert_eq!(
+        client.reconnect(server.client_address()),
+        Err(ErrorCode::SESSION_EXPIRED),
+        "it is not refused as ahead"
+    );
+    let mut client = server.connect();
+    assert_eq!(client.get("/b").map(drop), Err(ErrorCode::NO_NODE));
+    client.create("/b", "new").expect("created");
     server.kill();
     server.start();
+    let (data, stat) = server.connect().get("/b").expect("there");
+    assert!(data == "new" && stat.czxid > lost, "a fencing token must not fall: {stat:?}");
 }
 
 /// Removes a member's dataLogDir, after its dataDir has recorded a txn that only the log has.

@@ -7,8 +7,10 @@ use super::role_status::{Mode, RoleStatus};
 use super::state::PeerState;
 use super::write_coordinator::WriteCoordinator;
 use crate::database::pipeline::WriteRequest;
+use crate::database::storage::epochs::is_epoch_of_restore;
 use crate::metrics::AdvancedSummary;
 use crate::time::Now;
+use crate::wire::ids::Zxid;
 
 /// The role of a server without an ensemble.
 #[derive(Debug)]
@@ -21,7 +23,10 @@ impl Standalone {
     pub(super) fn begin(peer: &mut PeerState, now: Now) -> Result<Self, Leave> {
         let last = peer.log.last;
         peer.commit(last);
-        let mut coordinator = WriteCoordinator::begin(peer, now, last);
+        // After an accepted loss, the start has chosen a later epoch.
+        let epoch = peer.epochs.current;
+        let before_first = if is_epoch_of_restore(epoch) { last.max(Zxid::new(epoch, 0)) } else { last };
+        let mut coordinator = WriteCoordinator::begin(peer, now, before_first);
         coordinator.close_orphans(peer, now)?;
         coordinator.end_sessions_after_loss(peer, now)?;
         peer.fork_if_written();

@@ -58,8 +58,14 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
                 .to_owned()
         }
         RecoveryError::LogWithoutSnapshot { .. } => format!(
-            "if you have just upgraded from ZooKeeper 3.4, start once with zookeeper.snapshot.trust.empty=true; otherwise {}",
-            if is_member { advisor.copy_from_leader() } else { "restore the snapshots from a backup".to_owned() }
+            "check that {} is mounted. If you have just upgraded from ZooKeeper 3.4, start once with \
+             zookeeper.snapshot.trust.empty=true; otherwise {}",
+            advisor.data.display(),
+            if is_member {
+                advisor.copy_from_leader()
+            } else {
+                "restore the snapshots from a backup. Accepting the loss begins with an empty database".to_owned()
+            }
         ),
         RecoveryError::LostWithSnapshot { .. } | RecoveryError::NoGoodSnapshot { .. } if is_member => {
             advisor.copy_from_leader()

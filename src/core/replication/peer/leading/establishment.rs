@@ -122,7 +122,7 @@ impl Leader {
         if self.is_member(peer, link) && self.phase.epoch().is_some_and(|epoch| info.epoch > epoch.number) {
             // It has accepted the epoch of a server that never came to lead, and cannot follow an older one. A new election
             // finds an epoch above that.
-            peer.promised = info.epoch;
+            peer.promised = peer.promised.max(info.epoch);
             let sid = sid.map_or(0, |sid| sid.0);
             let epoch = info.epoch;
             return Err(Leave::because(format!(
@@ -233,6 +233,10 @@ impl Leader {
         if let EstablishmentStep::Comparing { compared } = &establishment.step
             && peer.quorums().is_quorum(|sid| compared.contains_key(&sid))
         {
+            peer.skip_lost_epochs(establishment.epoch.number);
+            if peer.losses.forbids(establishment.epoch.number) {
+                return;
+            }
             establishment.step = EstablishmentStep::Synchronising { synced: BTreeSet::new() };
             establishment.epoch.joined_at = now.instant;
             peer.unused_epoch = None;

@@ -31,7 +31,7 @@ impl Leader {
         let follower = learner.follower();
         self.close(peer, link, "it refuses to follow this leader");
         if let Some(follower) = follower.filter(|follower| peer.membership().may_lead(*follower)) {
-            if peer.is_untouched() {
+            if peer.is_replaceable() {
                 self.yield_to(peer, now, follower, last);
                 return Ok(());
             }
@@ -82,6 +82,11 @@ impl Leader {
         }
         if let Some(Sid(id)) = self.voter_that_needs_a_new_epoch(peer) {
             return Err(Leave::because(format!("server {id} has accepted this epoch before, and needs a higher one")));
+        }
+        if self.phase.epoch().is_some_and(|epoch| peer.losses.forbids(epoch.number)) {
+            return Err(Leave::because(
+                "an operator has accepted a loss, so the next epoch must be above those that are lost",
+            ));
         }
         let is_early = now.instant < self.elected_at + election.grace();
         let may_join = |sid| match self.learners.values().find(|learner| learner.sid == Some(sid)) {

@@ -331,9 +331,15 @@ impl PeerState {
         self.has_tree() && self.database.read().tree().is_untouched() && self.log.in_flight.txns().all(changes_no_znode)
     }
 
+    /// D4: whether this server's history gives way to one with a client's writes. A restore or a recovery is an operator's choice,
+    /// even of an empty tree.
+    pub(crate) fn is_replaceable(&self) -> bool {
+        self.is_untouched() && self.provenance.record.epochs.restore_before(self.log.last).is_none()
+    }
+
     /// D4: of two diverged histories, one to which no client has written is given up. Returns whether this server's is.
     pub(crate) fn give_up_untouched_history(&mut self) -> bool {
-        if self.provenance.state == HistoryState::Known && self.is_untouched() {
+        if self.provenance.state == HistoryState::Known && self.is_replaceable() {
             self.provenance.state = HistoryState::Replaceable;
         }
         self.provenance.state == HistoryState::Replaceable
@@ -398,7 +404,8 @@ impl PeerState {
             "Its own files are damaged or incomplete, so to keep those transactions, bring back a member that has them, or restore a \
              backup"
         } else {
-            "To keep this server's data, stop all servers and run `zkd recover` here, which also keeps the others' files"
+            "If the others went on without these transactions on purpose, as after a restore, take the step at the end. To keep this \
+             server's data, stop all servers and run `zkd recover` here, which undoes the others' later writes and keeps their files"
         }
     }
 

@@ -8,7 +8,11 @@ use crate::database::storage::consent::{Consent, Loss};
 use crate::database::storage::epochs::is_epoch_of_restore;
 use crate::replication::peer::Output;
 use crate::replication::zab::{CommittedHistory, Ensemble, EnsembleRecord, HistoryState, Notification, StateSummary};
-use crate::wire::ids::{Sid, Zxid};
+use crate::wire::ids::{Epoch, Sid, Zxid};
+
+/// How many epochs a leader skips after an accepted loss. Clients may have seen zxids of lost epochs: a server would refuse them for
+/// being ahead, and their fencing tokens would outrank new ones.
+const EPOCHS_SKIPPED: Epoch = 1000;
 
 /// The state of this file's rules.
 #[derive(Debug, Default)]
@@ -18,6 +22,8 @@ pub(crate) struct Losses {
     accepted: Option<Loss>,
     /// Whether an accepted loss may have taken locks with it, so that all sessions end if this server helps to begin the next epoch.
     pub(crate) ends_sessions: bool,
+    /// The lowest epoch that this server may begin after that loss.
+    first_epoch: Option<Epoch>,
     /// What this server would have to give up in order to vote, if its files are damaged or incomplete.
     pub(crate) in_files: Option<Loss>,
     /// [`EnsembleRecord::voters_with_data`] of the next record.
@@ -52,10 +58,16 @@ impl Losses {
     pub(crate) fn settle(&mut self) {
         self.accepted = None;
         self.ends_sessions = false;
+        self.first_epoch = None;
         self.in_files = None;
         self.is_keeping_txns = false;
         self.has_held_back = false;
         self.witnesses.clear();
+    }
+
+    /// L4: whether this epoch may be among those that an accepted loss has given up.
+    pub(crate) fn forbids(&self, epoch: Epoch) -> bool {
+        self.first_epoch.is_some_and(|first| epoch < first)
     }
 
     /// L1: whether a voter with this history is known to have had more.
@@ -73,6 +85,15 @@ impl PeerState {
             self.losses.ends_sessions = true;
         }
         self.losses.accepted.as_ref() == Some(loss)
+    }
+
+    /// L4: a quorum has accepted `epoch`. If that comes with an accepted loss, this server's next attempt to lead skips many epochs.
+    pub(crate) fn skip_lost_epochs(&mut self, epoch: Epoch) {
+        if self.losses.ends_sessions && self.losses.first_epoch.is_none() {
+            let first = epoch.saturating_add(EPOCHS_SKIPPED);
+            self.losses.first_epoch = Some(first);
+            self.promised = self.promised.max(first - 1);
+        }
     }
 
     /// At the start: finds out which voters have had data. Apache and earlier releases keep no such list, so with their data, all
@@ -147,7 +168,7 @@ impl PeerState {
         if !witness.is_missing_from(own, self.log.last) || self.unused_restore().is_some() {
             return false;
         }
-        witness.continues(own, self.provenance.known_committed) || self.is_untouched()
+        witness.continues(own, self.provenance.known_committed) || self.is_replaceable()
     }
 
     /// L1 and L2: the acknowledged writes that this server could lack if it led with a quorum of these histories.
