@@ -10,8 +10,9 @@ use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use nix::sys::socket::getsockopt;
 use nix::sys::socket::sockopt::PeerPidfd;
+use nix::sys::socket::{getsockopt, setsockopt};
+use nix::{libc, setsockopt_impl, sockopt_impl};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{
     Advice, FallocateFlags, OFlags, RawDir, RenameFlags, fadvise, fallocate, fcntl_getfl, fcntl_setfl, fstatfs,
@@ -69,6 +70,27 @@ pub(crate) fn exchange(dir: &File, one: &str, other: &str) -> io::Result<()> {
 /// Ends a connection whose sent data is not acknowledged within `timeout`. `None` restores the system's default.
 pub(crate) fn set_unacknowledged_timeout(socket: &socket2::Socket, timeout: Option<Duration>) -> io::Result<()> {
     socket.set_tcp_user_timeout(timeout)
+}
+
+/// From `linux/tcp.h`, since Linux 6.15.
+const TCP_RTO_MAX_MS: i32 = 44;
+
+sockopt_impl!(
+    /// The longest time between two retransmissions, in ms.
+    RetransmissionMax,
+    SetOnly,
+    libc::IPPROTO_TCP,
+    TCP_RTO_MAX_MS,
+    u32
+);
+
+/// Makes a connection go on within a second after an outage. TCP doubles its waits, so it would stay silent for as long again.
+pub(crate) fn resume_soon_after_outage(socket: &socket2::Socket) {
+    /// The kernel's usual limit. It counts retransmissions, so it would otherwise give up after 15 s.
+    const GIVE_UP: Duration = Duration::from_mins(15);
+    if setsockopt(socket, RetransmissionMax, &1000).is_ok() {
+        let _if_supported = socket.set_tcp_user_timeout(Some(GIVE_UP));
+    }
 }
 
 /// Makes a socket queue at most about `bytes` beyond what is in flight, so that later writes do not wait long.

@@ -50,6 +50,9 @@ pub(crate) fn set_unacknowledged_timeout(_: &socket2::Socket, _: Option<Duration
     Ok(())
 }
 
+/// TCP's own waits between retransmissions apply.
+pub(crate) fn resume_soon_after_outage(_: &socket2::Socket) {}
+
 /// The size of the send buffer applies instead. A small one would limit what is in flight too.
 pub(crate) fn limit_unsent(_: &socket2::Socket, _: u32) {}
 

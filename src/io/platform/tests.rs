@@ -130,6 +130,7 @@ macro_rules! tests_of {
                 platform::set_unacknowledged_timeout(&socket, Some(Duration::from_secs(1))).expect("never ends a connection");
                 platform::keep_little_unsent(&socket);
                 platform::limit_unsent(&socket, 1 << 20);
+                platform::resume_soon_after_outage(&socket);
                 platform::disable_huge_pages().expect("is allowed");
                 let builder = reqwest::Client::builder().tls_certs_only([]);
                 platform::without_unacknowledged_timeout(builder).build().expect("a client");

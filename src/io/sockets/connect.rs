@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::resolve::{no_address, resolve};
 use super::source_address::choose_source;
@@ -19,6 +19,8 @@ const HEAD_START: Duration = Duration::from_millis(100);
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// Once one address has failed, the others have this long to answer: enough for one lost packet.
 const OTHERS_MAX: Duration = Duration::from_secs(2);
+/// Meanwhile, an address that has refused is tried this often. A new leader opens its port a moment after its followers call.
+const REPEAT_INTERVAL: Duration = Duration::from_millis(25);
 
 /// How often a name is resolved again while its address does not respond. In containers a restarted server has a new address,
 /// which appears in DNS only later.
@@ -52,10 +54,10 @@ where
             if before > 0 {
                 sleep(HEAD_START * before).await;
             }
-            let mut resolved = resolve(address.clone()).await?;
+            let mut resolved = resolve(address.clone()).await.map_err(|error| (error, Vec::new()))?;
             loop {
                 resolved = tokio::select! {
-                    connected = connect_from(&own, &resolved) => return connected,
+                    connected = connect_from(&own, &resolved) => return connected.map_err(|error| (error, resolved)),
                     new = new_addresses(&resolve, &address, &resolved) => new,
                 };
             }
@@ -64,16 +66,21 @@ where
     let first = async {
         let mut failure = io::Error::new(io::ErrorKind::NotFound, "that server is not in the configuration");
         let mut until = None;
+        let mut repeats = FuturesUnordered::new();
         loop {
-            let next = attempts.join_next();
-            let next = match until {
-                Some(until) => timeout_at(until, next).await.unwrap_or(None),
-                None => next.await,
+            let next = tokio::select! {
+                next = attempts.join_next() => next.transpose().map_err(io::Error::other)?,
+                Some(stream) = repeats.next() => return Ok(stream),
+                () = sleep_until(until.unwrap_or_else(Instant::now)), if until.is_some() => None,
             };
-            match next.map(|attempt| attempt.map_err(io::Error::other).flatten()) {
+            let refusing;
+            (failure, refusing) = match next {
                 Some(Ok(stream)) => return Ok(stream),
-                Some(Err(error)) => failure = error,
+                Some(Err(failed)) => failed,
                 None => return Err(failure),
+            };
+            if failure.kind() == io::ErrorKind::ConnectionRefused {
+                repeats.extend(routes(own, &refusing).into_iter().map(repeat));
             }
             // If one address refuses, its server may be starting and is tried again soon. So do not spend all of `time_limit` on
             // an address that does not answer at all.
@@ -108,28 +115,50 @@ pub async fn connect_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     connect_from(&[], addresses).await
 }
 
-/// Like [`connect_any`], but each address is first tried from one of `own`. The system's choice of a source follows, because a
-/// firewall or a route may allow only that.
-async fn connect_from(own: &[SocketAddr], addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+/// The source of a connection, unless the system chooses it, and the destination.
+type Route = (Option<SocketAddr>, SocketAddr);
+
+/// Each address is first tried from one of `own`. The system's choice of a source follows, because a firewall or a route may allow
+/// only that.
+fn routes(own: &[SocketAddr], addresses: &[SocketAddr]) -> Vec<Route> {
     let preferred = addresses.iter().filter_map(|to| Some((Some(choose_source(own, *to)?), *to)));
-    let routes: Vec<_> = preferred.chain(addresses.iter().map(|to| (None, *to))).collect();
-    let mut waiting = routes.into_iter();
+    preferred.chain(addresses.iter().map(|to| (None, *to))).collect()
+}
+
+/// Tries a route that was refused until it connects.
+async fn repeat((from, to): Route) -> TcpStream {
+    loop {
+        sleep(REPEAT_INTERVAL).await;
+        if let Ok(stream) = connect_one(from, to).await {
+            return stream;
+        }
+    }
+}
+
+/// Like [`connect_any`], over all [`routes`].
+async fn connect_from(own: &[SocketAddr], addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    let mut waiting = routes(own, addresses).into_iter();
     let mut attempts = FuturesUnordered::new();
+    let mut repeats = FuturesUnordered::new();
     let mut failure = no_address();
     loop {
-        attempts.extend(waiting.next().map(|(from, to)| connect_one(from, to)));
-        let ended = if waiting.len() > 0 {
-            let Ok(ended) = timeout(ATTEMPT_DELAY, attempts.next()).await else { continue };
-            ended
-        } else if failure.kind() == io::ErrorKind::ConnectionRefused {
+        attempts.extend(waiting.next().map(|route| async move { (route, connect_one(route.0, route.1).await) }));
+        let is_last = waiting.len() == 0;
+        let ended = tokio::select! {
+            ended = attempts.next() => ended,
+            Some(stream) = repeats.next() => return Ok(stream),
+            () = sleep(ATTEMPT_DELAY), if !is_last => continue,
             // The host is up, so its other addresses would answer soon. If they do not, that is no proof that the server is down.
-            timeout(OTHERS_MAX, attempts.next()).await?
-        } else {
-            attempts.next().await
+            () = sleep(OTHERS_MAX), if is_last && !repeats.is_empty() => return Err(io::ErrorKind::TimedOut.into()),
         };
         match ended {
-            Some(Ok(stream)) => return Ok(stream),
-            Some(Err(error)) => failure = error,
+            Some((_, Ok(stream))) => return Ok(stream),
+            Some((route, Err(error))) => {
+                if error.kind() == io::ErrorKind::ConnectionRefused {
+                    repeats.push(repeat(route));
+                }
+                failure = error;
+            }
             None => return Err(failure),
         }
     }
@@ -232,6 +261,21 @@ mod tests {
         assert_eq!(failure.kind(), io::ErrorKind::TimedOut, "the server may be behind the slow address");
         let failure = connect_any(&[free_address().await, free_address().await]).await.expect_err("nobody listens");
         assert_eq!(failure.kind(), io::ErrorKind::ConnectionRefused);
+    }
+
+    #[tokio::test]
+    async fn a_port_that_opens_late_is_found_beside_a_silent_address() {
+        let ((_silent, dropped), names) = (silent_address().await, Names::default());
+        for entry in [&["both"] as &[_], &["late", "dropped"]] {
+            let late = free_address().await;
+            names.set("both", &[late, dropped]);
+            names.set("late", &[late]);
+            names.set("dropped", &[dropped]);
+            let mut connecting = Box::pin(names.connect(entry));
+            assert!(timeout(HEAD_START, &mut connecting).await.is_err(), "nothing listens yet");
+            let _listener = TcpListener::bind(late).await.expect("listens");
+            assert_eq!(connecting.await.expect("connects"), late, "{entry:?}");
+        }
     }
 
     #[cfg(target_os = "linux")]

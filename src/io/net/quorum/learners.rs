@@ -62,6 +62,7 @@ impl LearnerAcceptor {
             let accepted = listener.accept().await.and_then(|(stream, from)| {
                 stream.set_nodelay(true)?;
                 SockRef::from(&stream).set_keepalive(self.config.keep_alive)?;
+                crate::platform::resume_soon_after_outage(&SockRef::from(&stream));
                 Ok((stream, from))
             });
             match accepted {

@@ -313,6 +313,7 @@ impl QuorumPort {
             let ended = async {
                 let socket = connect(&addresses, &sources, time_limit).await?;
                 SockRef::from(&socket).set_keepalive(config.keep_alive)?;
+                crate::platform::resume_soon_after_outage(&SockRef::from(&socket));
                 let (mut stream, certificate) = config.quorum_tls.connect(socket, &addresses).await?;
                 config.sasl.authenticate_to(&mut stream, &addresses, config.connect).await?;
                 inputs.send(Input::LeaderConnected(link));
