@@ -62,6 +62,8 @@ impl World {
                     self.enter(Phase::Over);
                 }
             }
+            // A disk that still stalls is a reason of its own to drop a learner, so the outage waits for it.
+            Phase::Quiet if self.now < self.stalls_until => {}
             Phase::Quiet => {
                 if self.is_same_everywhere() && self.do_alarms_fit_the_trees() {
                     self.verify();
