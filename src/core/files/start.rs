@@ -180,8 +180,10 @@ impl<D: SharedDisk> ServerFiles<D> {
 fn skip_lost_zxids(disk: &dyn Disk, seen: Zxid) -> Result<(), EpochError> {
     let accepted = read_epoch(disk, EpochFile::Accepted).ok().flatten().unwrap_or_default();
     let was_member = accepted > 0 && !is_epoch_of_restore(accepted);
-    let next = NewDatabase::after_epoch(seen.epoch().max(accepted));
-    let Some(next) = next.filter(|_| !was_member) else { return Ok(()) };
+    if was_member {
+        return Ok(());
+    }
+    let Some(next) = NewDatabase::after_epoch(seen.epoch().max(accepted)) else { return Ok(()) };
     write_epoch(disk, EpochFile::Accepted, next.zxid.epoch())?;
     write_epoch(disk, EpochFile::Current, next.zxid.epoch())
 }
