@@ -73,7 +73,10 @@ impl World {
         }
         let Input::Notified(from, notification, _) = input else { return };
         let Some((epoch, leader)) = self.invariants.leaders.newest() else { return };
-        let names_leader = notification.state != PeerState::Looking && notification.vote.leader == sid(leader).0;
+        // A fault can delay what a process said about an earlier epoch of the same leader.
+        let is_current = notification.vote.epoch == i64::from(epoch);
+        let names_leader =
+            notification.state != PeerState::Looking && notification.vote.leader == sid(leader).0 && is_current;
         if self.phase != Phase::Calm || self.is_apache(node) || self.rejoining.short_of_space.contains(&node) {
             return;
         }

@@ -74,6 +74,8 @@ struct Lineage {
     acknowledged: Writes,
     /// The incarnation of the data with which each ID has last joined an epoch.
     seats: BTreeMap<Sid, u32>,
+    /// The IDs with which two hosts have served in different epochs at once, against assumption A2. Each lacks what the other has.
+    shared_ids: BTreeSet<Sid>,
 }
 
 #[derive(Default)]
@@ -113,7 +115,8 @@ impl Ledger {
     fn has_forgotten(&self, host: &Host, lineage: Option<LineageId>) -> bool {
         let descent = &host.volume.descent;
         let seat = lineage.and_then(|lineage| self.lineages[lineage].seats.get(&host.id));
-        seat.is_some_and(|incarnation| *incarnation != descent.incarnation || descent.lineage != lineage)
+        let is_shared = lineage.is_some_and(|lineage| self.lineages[lineage].shared_ids.contains(&host.id));
+        is_shared || seat.is_some_and(|incarnation| *incarnation != descent.incarnation || descent.lineage != lineage)
     }
 }
 
@@ -259,9 +262,20 @@ impl Site {
         self.ledger.acknowledged.insert(number);
         if let Some(lineage) = self.hosts[host].volume.descent.lineage {
             self.ledger.lineages[lineage].acknowledged.insert(number);
+            self.note_shared_ids(lineage);
         }
         if let Some(group) = self.hosts[host].group {
             self.groups[group].owed.insert(number);
+        }
+    }
+
+    fn note_shared_ids(&mut self, lineage: LineageId) {
+        let mut epochs = BTreeMap::new();
+        for host in self.hosts.iter().filter(|host| host.volume.descent.lineage == Some(lineage)) {
+            let Some(status) = host.process.as_ref().map(|process| &process.status) else { continue };
+            if status.serves && epochs.insert(host.id, status.epoch).is_some_and(|other| other != status.epoch) {
+                self.ledger.lineages[lineage].shared_ids.insert(host.id);
+            }
         }
     }
 
