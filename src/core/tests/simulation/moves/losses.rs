@@ -33,6 +33,9 @@ pub(super) struct Past {
 /// What a process has seen.
 #[derive(Default)]
 pub(super) struct Seen {
+    /// What it was told of before its epoch file was written. That word may have come after it had begun the write, so it may
+    /// still step down.
+    pub(super) claimed_without: Option<String>,
     /// The acknowledged writes that each member knew to be committed, when it last notified this server.
     witnesses: BTreeMap<HostId, Writes>,
     /// For each ID that has connected since this server began to lead: whether it was empty each time.
@@ -135,12 +138,10 @@ impl Site {
             let missing = if is_same_history && own.is_subset(&writes) { lost & &writes } else { Writes::new() };
             let missing = if own.is_empty() && self.is_empty(host) { writes } else { missing };
             let is_listed = members.server(self.hosts[witness].id).is_some();
-            assert!(
-                missing.is_empty() || !is_listed,
-                "[lost write] {} leads without {missing:?}, of which {} has told it",
-                self.name(host),
-                self.name(witness)
-            );
+            if !missing.is_empty() && is_listed {
+                let loss = format!("{missing:?}, of which {} has told it", self.name(witness));
+                self.process(host).watch.seen.claimed_without = Some(loss);
+            }
         }
     }
 
@@ -150,6 +151,11 @@ impl Site {
 
     /// A server begins to serve, under this leader if it is a learner.
     pub(super) fn check_consent(&mut self, host: HostId, leader: Option<HostId>) {
+        if let Some(loss) = self.process(host).watch.seen.claimed_without.take()
+            && leader.is_none()
+        {
+            panic!("[lost write] {} leads without {loss}", self.name(host));
+        }
         let past = self.hosts[host].volume.descent.past.clone();
         let mut leaders_restore = self.hosts[leader.unwrap_or(host)].volume.descent.past.restored_in;
         // A member can get the restored data from a leader that fails before anybody serves.

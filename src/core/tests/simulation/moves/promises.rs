@@ -308,6 +308,7 @@ impl Site {
                 process.watch.has_forgetful_learner = false;
                 process.watch.learners.clear();
                 process.watch.seen.came_empty.clear();
+                process.watch.seen.claimed_without = None;
             }
             Output::Dial { .. } | Output::ElectionStarted => self.note_kept(host),
             Output::Append(_) if is_standalone && process.watch.has_written_alone => {}
