@@ -204,7 +204,9 @@ impl World {
         let has_old_attempt = self.rejoining.dialled_at.get(&node).is_some_and(|at| self.now < at + failed_attempt);
         // A leader that gives up notifies only the members (E7). Any other server learns it when its attempt to join fails.
         let is_member = self.invariants.members.in_force.server(sid(node)).is_some();
-        if had_old_connection || (has_old_process && has_old_attempt) || !is_member {
+        // While a disk still stalls, the leader may commit nothing, and an attempt can fail for that.
+        let is_stalled = self.now < self.stalls_until;
+        if had_old_connection || (has_old_process && has_old_attempt) || !is_member || is_stalled {
             duplicate + failed_attempt
         } else {
             0
