@@ -39,11 +39,11 @@ fn a_standalone_server_without_its_log_starts_only_after_the_operator_accepts_th
     run_step(&printed_step(&server.refused_start()));
     server.start();
     assert!(!marker.exists());
-    assert_eq!(
-        client.reconnect(server.client_address()),
-        Err(ErrorCode::SESSION_EXPIRED),
-        "it is not refused as ahead"
-    );
+    // Until the first txn is flushed, it is refused for being ahead, and tries again as any client does.
+    let outcome = eventually("it is no longer refused", || {
+        Some(client.reconnect(server.client_address())).filter(|outcome| *outcome != Err(ErrorCode::CONNECTION_LOSS))
+    });
+    assert_eq!(outcome, Err(ErrorCode::SESSION_EXPIRED));
     let mut client = server.connect();
     assert_eq!(client.get("/b").map(drop), Err(ErrorCode::NO_NODE));
     client.create("/b", "new").expect("created");
