@@ -6,6 +6,7 @@ use std::rc::Rc;
 use zkd_core::database::storage::disk::write_text;
 use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
 use zkd_core::database::storage::last_logged::write_last_logged;
+use zkd_core::database::storage::remains::Remains;
 
 use super::bit_rot::Rot;
 use super::plan::{node as node_of, sid};
@@ -44,6 +45,28 @@ impl World {
             self.trace(|world| format!("an operator resynchronises {}", world.name(node)));
             self.die(node, Death::Kill);
             self.remove_files(node, Loss::Disk { autocreate: false });
+        }
+    }
+
+    /// Without marks, a member needs a znode in common with its leader (D3). If damage has left it only txns from before the anchor,
+    /// it may have none, and refuses to follow. The operator then resynchronises it.
+    pub(crate) fn resynchronise_members_without_anchor(&mut self) {
+        let (Some((_, leader)), Some(anchor)) = (self.invariants.leaders.newest(), self.invariants.anchor()) else {
+            return;
+        };
+        for node in 0..self.servers.len() {
+            let reason = self.invariants.role_status[node].no_service.as_ref();
+            let refuses =
+                self.servers[node].process.is_some() && reason.is_some_and(|text| text.contains("diverged histories"));
+            let lacks_marks = self.plan.is_older(node) || self.plan.is_older(leader);
+            if !refuses || !lacks_marks || !self.servers[node].is_lost {
+                continue;
+            }
+            if Remains::read(&*self.servers[node].disk, 1 << 20).is_ok_and(|remains| remains.last < anchor) {
+                self.trace(|world| format!("an operator resynchronises {}", world.name(node)));
+                self.die(node, Death::Kill);
+                self.remove_files(node, Loss::Disk { autocreate: false });
+            }
         }
     }
 

@@ -51,6 +51,7 @@ impl World {
             }
             Phase::Calm => {
                 self.resynchronise_strangers_with_a_later_epoch();
+                self.resynchronise_members_without_anchor();
                 self.accept_withheld_trees();
                 self.check_rejoining();
                 if self.is_healed() {
