@@ -67,6 +67,8 @@ pub(super) struct LearnerHandler {
     pub(super) accepted_epoch: Epoch,
     /// The history that it has reported when it accepted the epoch.
     pub(super) came_with: Option<StateSummary>,
+    /// If it has lost its data: the round that a quorum has to confirm before it is synchronised (L1).
+    pub(super) awaited_round: Option<u64>,
     /// The last txn that it has acknowledged.
     pub(super) acked: Zxid,
     /// The last committed txn that it was sent before NEWLEADER. For these it sends no ACK.

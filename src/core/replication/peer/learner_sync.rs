@@ -93,6 +93,9 @@ fn has_to_wait(
     if !is_established && !may_lead {
         return true;
     }
+    if learner.awaited_round.is_some() {
+        return true;
+    }
     // An Apache server waits until this one has overtaken it, unless there is no quorum without it.
     if has_more(learner, zxid, last) {
         // The epoch's first txn is no reason to wait: a snapshot from an earlier attempt has that zxid.

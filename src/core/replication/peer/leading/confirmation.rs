@@ -269,5 +269,6 @@ impl Leader {
         // No other leader can replace a server that is a quorum by itself, so its clients need no leases.
         let is_only_voter = peer.membership().quorums(Oracle::Absent).is_quorum(|sid| sid == me);
         peer.database.read().confirm(if is_only_voter { None } else { Some(round_began_at(round)) });
+        self.admit_forgetful_voters(peer, round);
     }
 }

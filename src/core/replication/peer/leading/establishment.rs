@@ -204,6 +204,7 @@ impl Leader {
             &mut self.phase
         else {
             self.settle_early_commits(peer, now, link, history.zxid);
+            self.hold_back_if_forgetful(peer, link);
             return self.synchronise_waiting(peer);
         };
         // A learner that had accepted this epoch before sends the epoch -1, which is not valid.

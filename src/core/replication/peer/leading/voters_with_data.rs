@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use super::Leader;
+use super::{Leader, LeaderPhase};
 use crate::replication::peer::state::PeerState;
 use crate::replication::zab::StateSummary;
-use crate::wire::ids::{Sid, Zxid};
+use crate::wire::ids::{LinkId, Sid, Zxid};
 
 /// For each voter whose entry is being renewed: the last txn that this leader had when the voter came.
 ///
@@ -22,6 +22,29 @@ impl Leader {
             history == StateSummary::LOST || (history.is_valid() && peer.losses.has_forgotten(sid, history));
         if is_listed && has_lost_data {
             self.renewals.insert(sid, peer.log.last);
+        }
+    }
+
+    /// A voter that has lost its data may have helped another leader since this one last heard its quorum. So it must not be what
+    /// gives this leader its quorum back, and waits until the others have confirmed it.
+    pub(super) fn hold_back_if_forgetful(&mut self, peer: &PeerState, link: LinkId) {
+        let is_established = matches!(self.phase, LeaderPhase::Broadcast(_));
+        let could_be_replaced = peer.quorums().is_quorum(|sid| sid != peer.me());
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        let has_forgotten = learner.follower().is_some_and(|sid| self.renewals.contains_key(&sid));
+        if is_established && could_be_replaced && has_forgotten {
+            learner.awaited_round = Some(self.confirmation.request());
+        }
+    }
+
+    /// A quorum has confirmed this round.
+    pub(super) fn admit_forgetful_voters(&mut self, peer: &mut PeerState, round: u64) {
+        let mut has_admitted = false;
+        for learner in self.learners.values_mut() {
+            has_admitted |= learner.awaited_round.take_if(|awaited| *awaited <= round).is_some();
+        }
+        if has_admitted {
+            self.synchronise_waiting(peer);
         }
     }
 
