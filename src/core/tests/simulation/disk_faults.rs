@@ -73,6 +73,10 @@ impl World {
     /// An observer has made a promise to a candidate that failed before any voter had stored that epoch. Crashes alone hit that
     /// moment too seldom.
     fn raise_promise(&mut self, node: usize) {
+        // A server makes a promise only after its start has recorded any damage.
+        if self.servers[node].rot == Rot::Fresh {
+            return;
+        }
         let disk = &*self.servers[node].disk;
         let Ok(Some(accepted)) = read_epoch(disk, EpochFile::Accepted) else { return };
         let later = accepted + self.random.i32(1..8);
