@@ -215,9 +215,9 @@ impl Site {
     /// What a server knows to be committed survives a power cut a moment later, unless its disk has failed meanwhile.
     pub(super) fn expect_remembered(&mut self, host: HostId, zxid: Zxid) {
         let process = self.process(host);
-        // That moment begins only once the txn is in its log.
-        let is_writable = process.storage.file_queue.is_empty() && !process.storage.log_full;
-        if zxid > process.watch.committed && is_writable {
+        // A server cannot record a commit while the txn still waits for its disk.
+        let is_disk_ready = process.storage.file_queue.is_empty() && !process.storage.log_full;
+        if zxid > process.watch.committed && is_disk_ready {
             process.watch.committed = zxid;
             let (boot, errors) = (self.hosts[host].boots, self.hosts[host].volume.disk.errors());
             let companions = self.companions_at(host, zxid);
