@@ -33,7 +33,7 @@ ENDS = (
     "version: 2147483647 to -2147483648", "version: -2 to 0",
     "aversion: 2147483647 to -2147483648", "aversion: -2 to 0",
     "cversion: 2147483647 to -2147483648",
-    "sequence number: stops at 2147483647", "sequence number in a multi: 2147483647 to -2147483648",
+    "sequence number: stops at 2147483647",
     "xid at a leader: 2147483647 to 1", "xid at a follower: 2147483647 to 1",
 )
 
@@ -97,27 +97,25 @@ class Counters:
     def advance_sequence(self, client: Client, parent: str) -> None:
         number, before = self.creates[parent], client.get(parent)[1]
         expect(before["cversion"], wrap(2 * number), f"cversion of {parent}")
+        if number == INT_MAX:
+            self.check_end(client, parent, before["pzxid"])
+            return
         child = client.create(f"{parent}/n", flags=SEQUENTIAL)
         expect(child, f"{parent}/n{number:010}", "sequential name")
         after = client.get(parent)[1]
-        if number == INT_MAX:
-            expect((after["cversion"], after["pzxid"]), (wrap(2 * number - 1), before["pzxid"]), f"cversion and pzxid of {parent}")
-            expect(error_code(client.create, f"{parent}/n", flags=SEQUENTIAL), NODE_EXISTS, "error of a create with the same number")
-            self.seen.add(f"sequence number: stops at {number}")
-            self.wrap_in_multi(client, parent)
-        else:
-            self.creates[parent] += 1
-            expect((after["cversion"], after["pzxid"]), (wrap(2 * number + 1), client.get(child)[1]["czxid"]),
-                   f"cversion and pzxid of {parent}")
+        self.creates[parent] += 1
+        expect((after["cversion"], after["pzxid"]), (wrap(2 * number + 1), client.get(child)[1]["czxid"]),
+               f"cversion and pzxid of {parent}")
         client.delete(child)
-        if number < INT_MAX:
-            self.note("cversion", after["cversion"], client.get(parent)[1]["cversion"])
+        self.note("cversion", after["cversion"], client.get(parent)[1]["cversion"])
 
-    def wrap_in_multi(self, client: Client, parent: str) -> None:
-        """Only the stored counter stops. Behind an uncommitted create, the number wraps."""
-        expect(client.multi([("create", create_body(f"{parent}/m", flags=SEQUENTIAL))] * 2), [0, 0], "errors of a multi")
-        names = [name for name in client.children(parent) if name.startswith("m")]
-        expect(names, [f"m{INT_MIN}", f"m{INT_MAX}"], "sequential names in a multi")
-        self.seen.add(f"sequence number in a multi: {INT_MAX} to {INT_MIN}")
-        for name in names:
-            client.delete(f"{parent}/{name}")
+    def check_end(self, client: Client, parent: str, pzxid: int) -> None:
+        """The stored counter has stopped. Only sequential creates fail, also behind an uncommitted create."""
+        expect(error_code(client.create, f"{parent}/n", flags=SEQUENTIAL), NODE_EXISTS, "error of a sequential create")
+        creates = [("create", create_body(f"{parent}/m", flags=flags)) for flags in (0, SEQUENTIAL)]
+        expect(client.multi(creates), [0, NODE_EXISTS], "errors of a multi")
+        child = client.create(f"{parent}/plain")
+        after = client.get(parent)[1]
+        expect((after["cversion"], after["pzxid"]), (wrap(2 * INT_MAX - 1), pzxid), f"cversion and pzxid of {parent}")
+        client.delete(child)
+        self.seen.add(f"sequence number: stops at {INT_MAX}")

@@ -66,8 +66,6 @@ pub(super) enum FutureContents {
 #[derive(Clone, Debug)]
 pub(super) struct FutureZnode {
     pub(super) stat: StoredStat,
-    /// The proposed creates of children that `stat.cversion` lacks. It is 0 until that counter has stopped at `i32::MAX`.
-    pub(super) uncounted_creates: i32,
     pub(super) num_children: u32,
     pub(super) data_length: usize,
     pub(super) acl: FutureAcl,
@@ -78,17 +76,11 @@ impl FutureZnode {
     fn present(znode: ZnodeRef<'_>) -> Self {
         Self {
             stat: znode.stored_stat(),
-            uncounted_creates: 0,
             num_children: znode.num_children(),
             data_length: znode.data().map_or(0, <[u8]>::len),
             acl: FutureAcl::Present(znode.acl_id()),
             contents: FutureContents::Present(znode.id()),
         }
-    }
-
-    /// The sequence number of the next child. As in Apache, it wraps around only while creates are in flight (semantics.md 1.5).
-    pub(super) const fn next_sequence(&self) -> i32 {
-        self.stat.cversion.wrapping_add(self.uncounted_creates)
     }
 
     /// The Stat as clients will see it.

@@ -301,11 +301,17 @@ impl TxnPreparer {
         Ok(())
     }
 
-    /// Warns if the sequence numbers below `parent` are running out. After the last one, they stay the same.
-    pub(super) fn check_sequence_number(&self, parent: &str, number: i32) {
-        if (0..SEQUENCE_WARNING).contains(&number) {
-            return;
+    /// Refuses the number at which the counter of `parent` stops. Two contenders for a lock would both get it, and the later one
+    /// could sort first.
+    pub(super) fn check_sequence_number(&self, parent: &str, number: i32) -> Result<(), ErrorCode> {
+        if !(0..SEQUENCE_WARNING).contains(&number) {
+            self.warn_of_sequence_number(parent, number);
         }
+        // Apache responds with the same error there, but only while a child has the same name.
+        if number == i32::MAX { Err(ErrorCode::NODE_EXISTS) } else { Ok(()) }
+    }
+
+    fn warn_of_sequence_number(&self, parent: &str, number: i32) {
         let is_logged = self.config.metrics.overload.reach(ClientLimit::SequenceNumbers);
         if !is_logged {
             return;

@@ -455,14 +455,14 @@ impl TxnPreparer {
         let (parent_path, _) = path::split(asked_path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         let acl = self.stored_acl(context, asked_path, create.acl)?;
         let parent = self.outstanding.find(context.tree, parent_path);
-        let number = parent.as_ref().map_or(0, FutureZnode::next_sequence);
+        let number = parent.as_ref().map_or(0, |parent| parent.stat.cversion);
         let path: Cow<'_, str> =
             if is_sequential { format!("{asked_path}{number:010}").into() } else { asked_path.into() };
         self.check_path(context, &path, PathAccess::Create)?;
         let parent = parent.ok_or(ErrorCode::NO_NODE)?;
         self.check_acl(context, &parent, Perms::CREATE)?;
         if is_sequential {
-            self.check_sequence_number(parent_path, number);
+            self.check_sequence_number(parent_path, number)?;
         }
         path::validate(&path).map_err(|_| ErrorCode::BAD_ARGUMENTS)?;
         if self.outstanding.find(context.tree, &path).is_some() {
@@ -486,7 +486,6 @@ impl TxnPreparer {
         let contents = self.contents(&path, create.data);
         let znode = FutureZnode {
             stat: new_stat(&context.header, kind),
-            uncounted_creates: 0,
             num_children: 0,
             data_length: length,
             acl: FutureAcl::new(&acl, context.tree),
@@ -658,13 +657,10 @@ impl TxnPreparer {
         after.num_children = after.num_children.saturating_add_signed(children);
         // The stored cversion counts only creates.
         let creates = i32::from(children > 0);
-        match after.stat.cversion.checked_add(creates) {
-            Some(cversion) => {
-                after.stat.cversion = cversion;
-                after.stat.pzxid = context.header.zxid.0;
-            }
-            // The tree will keep its cversion and pzxid, and the digest must agree with it.
-            None => after.uncounted_creates = after.uncounted_creates.wrapping_add(1),
+        // At the end of the counter, the tree keeps its cversion and pzxid. The digest must agree with it.
+        if let Some(cversion) = after.stat.cversion.checked_add(creates) {
+            after.stat.cversion = cversion;
+            after.stat.pzxid = context.header.zxid.0;
         }
         self.outstanding.change(context.header.zxid, context.tree, path, Some(parent), Some(after));
     }

@@ -4,10 +4,11 @@ use crate::time::Now;
 use crate::wire::proto::OPEN_ACL;
 use crate::wire::txn::LogEntry;
 
+const PERSISTENT: i32 = 0;
 const SEQUENTIAL: i32 = 2;
 
 #[test]
-fn digests_stay_right_when_the_sequence_numbers_run_out() {
+fn no_sequence_number_is_used_twice_and_digests_stay_right_when_they_run_out() {
     let mut tree = Tree::new(TreeOptions::default());
     let requester = Requester::of(SessionId(1), 1);
     let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(1), time_ms: 0, op: OpCode::CREATE };
@@ -18,14 +19,15 @@ fn digests_stay_right_when_the_sequence_numbers_run_out() {
     let config =
         PrepareConfig { auth: Arc::default(), settings: Arc::default(), metrics: Arc::default(), epoch_txns_max: None };
     let mut preparer = TxnPreparer::new(config, &tree, Zxid(1));
-    let mut names = Vec::new();
-    for in_flight in [&["/a", "/a", "/a", "/a"][..], &["/b"]] {
-        let prepare = |path: &&str| {
+    let mut results = Vec::new();
+    let together = [("/a", SEQUENTIAL), ("/b", SEQUENTIAL), ("/c", PERSISTENT), ("/d", PERSISTENT), ("/e", SEQUENTIAL)];
+    for in_flight in [&together[..], &[("/f", SEQUENTIAL)], &[("/g", PERSISTENT)]] {
+        let prepare = |&(path, flags): &(&str, i32)| {
             let mut body = Vec::new();
             body.ustring(path);
             body.buffer(None);
             body.extend_from_slice(OPEN_ACL.as_bytes());
-            body.int(SEQUENTIAL);
+            body.int(flags);
             preparer.request(Now::default(), &tree, requester, OpCode::CREATE, &body)
         };
         for prepared in in_flight.iter().map(prepare).collect::<Vec<_>>() {
@@ -33,10 +35,15 @@ fn digests_stay_right_when_the_sequence_numbers_run_out() {
             let LogEntry { header, txn, digest } = LogEntry::decode(&body).expect("a record");
             tree.apply(&header, &txn, &mut (), &mut Vec::new());
             preparer.applied(zxid);
-            let Txn::Create(create) = txn else { panic!("{txn:?}") };
-            assert_eq!(digest.map(|digest| digest.tree), Some(tree.digest()), "after {}", create.path);
-            names.push(create.path.into_owned());
+            results.push(match txn {
+                Txn::Create(create) => {
+                    assert_eq!(digest.map(|digest| digest.tree), Some(tree.digest()), "after {}", create.path);
+                    create.path.into_owned()
+                }
+                Txn::Error(ErrorCode::NODE_EXISTS) => "refused".to_owned(),
+                other => panic!("{other:?}"),
+            });
         }
     }
-    assert_eq!(names, ["/a2147483646", "/a2147483647", "/a-2147483648", "/a-2147483647", "/b2147483647"]);
+    assert_eq!(results, ["/a2147483646", "refused", "/c", "/d", "refused", "refused", "/g"]);
 }
