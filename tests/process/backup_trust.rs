@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use jiff::{SignedDuration, Timestamp};
 use tempfile::TempDir;
@@ -11,7 +12,7 @@ use zkd_core::wire::ids::Sid;
 use crate::backup::{Continuous, files_in, list, now, text, with_admin};
 use crate::backup_history::{edit_manifest, name, refused};
 use crate::members::{expect, launch_as_told};
-use crate::support::{ADMIN_SERVER, Ensemble, Server, admin_address, eventually, succeed};
+use crate::support::{ADMIN_SERVER, Ensemble, Server, admin_address, binary, eventually, succeed};
 
 const YEAR: SignedDuration = SignedDuration::from_hours(365 * 24);
 
@@ -225,7 +226,15 @@ fn a_suspect_tree_is_stored_apart_and_removes_nothing() {
     assert!(files_in(&sound) == before);
     assert!(refused(&["backup", "verify", text(&site.location)]).contains("suspect"));
     assert!(refused(&["export", text(&site.location)]).contains(text(&sound)));
-    succeed(&["export", text(&site.folders()[0]), "/doubted"]);
+    // A script that picks the newest folder has not accepted anything.
+    let suspect = site.folders().remove(0);
+    let export = ["export", text(&suspect), "/doubted"];
+    let refusal = refused(&export);
+    let loss = refusal.rsplit_once("ZKD_ACCEPT_LOSS=").expect("the step").1.trim();
+    for (name, is_accepted) in [("loss-00000000", false), (loss, true)] {
+        let output = Command::new(binary()).args(export).env("ZKD_ACCEPT_LOSS", name).output().expect("it runs");
+        assert_eq!(output.status.success(), is_accepted, "{name}");
+    }
 
     site.server.stop();
     fs::remove_file(&record).expect("removed");

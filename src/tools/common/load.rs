@@ -17,6 +17,9 @@ use zkd_io::terminal::report_error;
 
 use super::offline::{LogPosition, zoned_time};
 
+/// Has the name of an accepted loss, where an operator cannot write the file `initialize`.
+pub(crate) const ACCEPT_LOSS_VARIABLE: &str = "ZKD_ACCEPT_LOSS";
+
 /// Loads the database as it was at a position in the log. `data_dir` is the directory of `disk`, if that has the tree which the command
 /// is to use, and in which the operator can therefore accept a tree that fails its digests.
 pub(crate) fn load_database(

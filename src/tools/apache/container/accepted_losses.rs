@@ -15,9 +15,7 @@ use zkd_server::process::keep_files_private;
 use super::directories::Directories;
 use super::environment::Environment;
 use super::user;
-
-/// Its value is written into `initialize`. Nothing can be copied into a pod whose container exits at once.
-const VARIABLE: &str = "ZKD_ACCEPT_LOSS";
+use crate::common::load::ACCEPT_LOSS_VARIABLE as VARIABLE;
 
 /// The losses that an operator has accepted for one server.
 pub(super) struct AcceptedLosses<'a> {
@@ -27,7 +25,7 @@ pub(super) struct AcceptedLosses<'a> {
 }
 
 impl AcceptedLosses<'_> {
-    /// Writes the name in [`VARIABLE`] into `initialize`.
+    /// Writes the name in [`VARIABLE`] into `initialize`. Nothing can be copied into a pod whose container exits at once.
     pub(super) fn write_name_from_variable(&self) -> anyhow::Result<()> {
         let name = std::env::var_os(VARIABLE).unwrap_or_default().to_string_lossy().into_owned();
         if name.is_empty() {

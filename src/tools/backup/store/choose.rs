@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::io;
 
 use zkd_core::config::Compression;
+use zkd_core::database::storage::consent::{Consent, Loss};
 use zkd_core::database::storage::snapshot::read_snapshot;
 use zkd_core::database::storage::snapshot_body::SnapshotSink;
 use zkd_core::database::storage::{Dir, Disk};
@@ -19,6 +20,7 @@ use super::backup_disk::BackupDisk;
 use super::catalog::Catalog;
 use super::location::BackupError;
 use super::timeline::{Period, Timeline};
+use crate::common::load::ACCEPT_LOSS_VARIABLE;
 use crate::common::offline::{LogPosition, PAUSE_MAX_MS, PointInTime, PointInTimeError, find_position, zoned_time};
 
 /// Where a point in time lies among the backups.
@@ -115,15 +117,21 @@ impl Catalog {
             self.refuse_repeated_time(*time_ms)?;
         }
         let chosen = self.covering(point)?;
-        // Whoever names the folder of a single backup has chosen it.
-        match chosen.last() {
-            Some(backup) if backup.manifest().is_suspect && self.location.only.is_none() => {
-                let sound = self.backups.iter().find(|backup| !backup.manifest().is_suspect);
-                let address = |backup: &Backup| self.location.address_of(backup.name());
-                Err(BackupError::Suspect { suspect: address(backup), sound: sound.map(address) })
-            }
-            _ => Ok(chosen),
+        if let Some(backup) = chosen.last().filter(|backup| backup.manifest().is_suspect) {
+            self.require_consent(backup)?;
         }
+        Ok(chosen)
+    }
+
+    /// Fails unless the operator has accepted this suspect backup. A variable says so, because a bucket may be read-only.
+    fn require_consent(&self, suspect: &Backup) -> Result<(), BackupError> {
+        let loss = Consent::default().name_of(&Loss(format!("the suspect backup {}", suspect.name())));
+        if std::env::var_os(ACCEPT_LOSS_VARIABLE).is_some_and(|accepted| accepted == *loss) {
+            return Ok(());
+        }
+        let sound = self.backups.iter().find(|backup| !backup.manifest().is_suspect);
+        let address = |backup: &Backup| self.location.address_of(backup.name());
+        Err(BackupError::Suspect { suspect: address(suspect), sound: sound.map(address), loss })
     }
 
     /// Fails if a wrong clock of the servers makes this time match two points. The two points can be in different backups.

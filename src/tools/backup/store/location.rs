@@ -12,6 +12,7 @@ use super::folder_name::FolderName;
 use super::manifest::{MANIFEST, MANIFEST_BYTES_MAX};
 use super::objects::{Objects, is_bucket};
 use super::part::{Damage, check_part, find_damage};
+use crate::common::load::ACCEPT_LOSS_VARIABLE;
 use crate::common::offline::PointInTimeError;
 
 /// A directory or a bucket with backups.
@@ -82,15 +83,17 @@ pub enum BackupError {
     },
     /// The server doubted the tree in that backup.
     #[error(
-        "the backup {suspect} is of a tree that had failed its digest check, so it can be wrong. To use it all the same, give it \
-         as the source{}",
-        .sound.as_ref().map(|sound| format!("; the newest backup without that doubt is {sound}")).unwrap_or_default()
+        "the backup {suspect} is of a tree that had failed its digest check, so znodes may be missing or wrong. {}. \
+         To accept the loss instead, repeat this command with the variable {ACCEPT_LOSS_VARIABLE}={loss}",
+        .sound.as_ref().map_or("Use another backup".to_owned(), |sound| format!("Use the newest sound backup, {sound}"))
     )]
     Suspect {
         /// Its address.
         suspect: String,
         /// The address of the newest other kind of backup.
         sound: Option<String>,
+        /// The name that accepts it.
+        loss: String,
     },
     /// The point in time cannot be found in the log.
     #[error(transparent)]
