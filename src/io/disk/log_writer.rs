@@ -3,7 +3,7 @@
 //!
 //! If the disk is full, the thread waits for space: no waiting txn has been acknowledged. It reports that only after a moment,
 //! because a purge may be under way, and the report ends a member's role. If a write or a flush fails, the writer ends. The
-//! content of the file is then unknown, and another flush would only hide that (storage.md 10).
+//! content of the file is then unknown, and another flush would only hide that.
 
 use std::convert::Infallible;
 use std::sync::Arc;
