@@ -1,6 +1,6 @@
 namespace: zkd
 name: ensemble
-version: 0.6.0
+version: 0.7.0
 description: Set up, upgrade, restore and recover a zkd ensemble
 readme: README.md
 authors:
