@@ -43,10 +43,18 @@ fn missed_event(kind: WantedWatch, znode: Option<ZnodeRef<'_>>, seen: Zxid) -> O
     let stat = znode.stored_stat();
     match kind {
         Data if stat.mzxid > seen.0 => Some(EventType::DataChanged),
-        Child if stat.pzxid > seen.0 => Some(EventType::ChildrenChanged),
+        Child if have_children_changed(znode, seen) => Some(EventType::ChildrenChanged),
         Data | Child => None,
         Creation | Lasting { .. } => Some(EventType::Created),
     }
+}
+
+/// Whether a child has been created or deleted after the txn `seen`.
+fn have_children_changed(parent: ZnodeRef<'_>, seen: Zxid) -> bool {
+    let stat = parent.stored_stat();
+    // Once the counter of creates has stopped, only deletes raise pzxid (semantics.md 1.5).
+    let has_stopped = stat.cversion == i32::MAX;
+    stat.pzxid > seen.0 || (has_stopped && parent.child_znodes().any(|(_, child)| child.stored_stat().czxid > seen.0))
 }
 
 /// Whether a request restores persistent watches that have missed many changes.
@@ -180,5 +188,27 @@ impl ReadContext<'_> {
         if self.database.tracer().is_on() {
             self.database.tracer().notification(self.database.auth(), self.connection, state, event, path);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::tree::{Tree, TreeOptions};
+    use crate::wire::ids::SessionId;
+    use crate::wire::proto::OPEN_ACL;
+    use crate::wire::txn::{CreateKind, CreateTxn, Txn, TxnHeader};
+
+    #[test]
+    fn a_child_watch_misses_no_create_after_the_counter_has_stopped() {
+        let mut tree = Tree::new(TreeOptions::default());
+        for (zxid, path, parent_cversion) in [(1, "/last", i32::MAX), (2, "/uncounted", i32::MIN)] {
+            let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(zxid), time_ms: 0, op: OpCode::CREATE };
+            let kind = CreateKind::Persistent;
+            let create = CreateTxn { path: path.into(), data: None, acl: OPEN_ACL, kind, parent_cversion };
+            tree.apply(&header, &Txn::Create(create), &mut (), &mut Vec::new());
+        }
+        assert_eq!(missed_event(Child, tree.find("/"), Zxid(1)), Some(EventType::ChildrenChanged));
+        assert_eq!(missed_event(Child, tree.find("/"), Zxid(2)), None);
     }
 }
