@@ -83,9 +83,9 @@ pub enum BackupError {
     },
     /// The server doubted the tree in that backup.
     #[error(
-        "the backup {suspect} is of a tree that had failed its digest check, so znodes may be missing or wrong. {}. \
-         To accept the loss instead, repeat this command with the variable {ACCEPT_LOSS_VARIABLE}={loss}",
-        .sound.as_ref().map_or("Use another backup".to_owned(), |sound| format!("Use the newest sound backup, {sound}"))
+        "the backup {suspect} is of a tree that had failed its digest check, so znodes may be missing or wrong. Use another \
+         backup{}. To accept the loss instead, repeat this command with the variable {ACCEPT_LOSS_VARIABLE}={loss}",
+        .sound.as_ref().map(|sound| format!(", such as {sound}")).unwrap_or_default()
     )]
     Suspect {
         /// Its address.
