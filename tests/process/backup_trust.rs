@@ -235,6 +235,13 @@ fn a_suspect_tree_is_stored_apart_and_removes_nothing() {
         let output = Command::new(binary()).args(export).env("ZKD_ACCEPT_LOSS", name).output().expect("it runs");
         assert_eq!(output.status.success(), is_accepted, "{name}");
     }
+    let target = site.directory.path().join("restored");
+    let restore = ["restore", text(&suspect), "--data-dir", text(&target), "--dry-run"];
+    let plan = Command::new(binary()).args(restore).env("ZKD_ACCEPT_LOSS", loss).output().expect("it runs");
+    assert!(
+        String::from_utf8_lossy(&plan.stdout).contains(&format!("ZKD_ACCEPT_LOSS={loss} zkd restore ")),
+        "{plan:?}"
+    );
 
     site.server.stop();
     fs::remove_file(&record).expect("removed");

@@ -14,6 +14,7 @@ use zkd_io::terminal::safe_text::Safe;
 use super::RestoreArgs;
 use super::operators::Operators;
 use crate::backup::store::Backup;
+use crate::common::load::ACCEPT_LOSS_VARIABLE;
 use crate::common::offline::{PointInTime, zoned_time};
 
 /// The end of the database that a restore has read.
@@ -83,7 +84,10 @@ impl RestoredPoint {
     /// The command of `args`, with the absolute point, and the `operators` that were chosen: all hosts must choose alike.
     pub(super) fn command(&self, args: &RestoreArgs, operators: Option<Operators>, needs_force: bool) -> String {
         let option = |name: &str, path: &Path| format!("{name} {}", quoted(&path.to_string_lossy()));
-        let mut words = vec!["zkd restore".to_owned(), quoted(&args.source.source)];
+        let suspect = self.backup.iter().filter(|backup| backup.manifest().is_suspect);
+        let mut words: Vec<_> =
+            suspect.map(|backup| format!("{ACCEPT_LOSS_VARIABLE}={}", backup.loss_name())).collect();
+        words.extend(["zkd restore".to_owned(), quoted(&args.source.source)]);
         words.extend(args.source.data_log_dir.iter().map(|dir| option("--data-log-dir", dir)));
         for file in &args.source.identity.identity_files {
             // A pipe, as in `<(age -d key.age)`, has no name that could be used again.

@@ -33,6 +33,13 @@ struct Coverage<'a> {
     is_late: bool,
 }
 
+impl Backup {
+    /// The name with which an operator accepts this backup if it is suspect. It is the same on every host.
+    pub(crate) fn loss_name(&self) -> String {
+        Consent::default().name_of(&Loss(format!("the suspect backup {}", self.name())))
+    }
+}
+
 impl Catalog {
     /// The backup from which to restore the database at a point in time.
     ///
@@ -125,7 +132,7 @@ impl Catalog {
 
     /// Fails unless the operator has accepted this suspect backup. A variable says so, because a bucket may be read-only.
     fn require_consent(&self, suspect: &Backup) -> Result<(), BackupError> {
-        let loss = Consent::default().name_of(&Loss(format!("the suspect backup {}", suspect.name())));
+        let loss = suspect.loss_name();
         if std::env::var_os(ACCEPT_LOSS_VARIABLE).is_some_and(|accepted| accepted == *loss) {
             return Ok(());
         }
