@@ -10,7 +10,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 /// Files and directories with jobs, below the root.
-const PLACES: [&str; 10] = [
+const PLACES: [&str; 11] = [
     "etc/crontab",
     "etc/cron.d",
     "etc/cron.hourly",
@@ -21,7 +21,11 @@ const PLACES: [&str; 10] = [
     "var/spool/cron",
     "var/spool/cron/crontabs",
     UNITS,
+    // The options of zkd-backup.service.
+    "etc/default/zkd-backup",
 ];
+/// Where an operator's own scripts are, if a job calls them without a path.
+const SCRIPT_DIRS: [&str; 2] = ["/usr/local/bin", "/usr/local/sbin"];
 const UNITS: &str = "etc/systemd/system";
 /// What people search for to find Apache's main class with `ps` or `jps`.
 const APACHES_PROCESS: &str = "QuorumPeer";
@@ -81,7 +85,9 @@ pub(super) fn jobs(root: &Path) -> Vec<PathBuf> {
 /// The texts of a job and of the scripts that it calls, without comments and quotes.
 pub(super) fn texts(root: &Path, job: &Path) -> Vec<String> {
     let text = commands(job).replace(';', " ");
-    let called = words(&text).filter_map(|word| word.strip_prefix('/')).map(|path| root.join(path));
+    // An absolute path replaces the directory.
+    let paths: BTreeSet<_> = words(&text).flat_map(|word| SCRIPT_DIRS.map(|dir| Path::new(dir).join(word))).collect();
+    let called = paths.iter().filter_map(|path| path.strip_prefix("/").ok()).map(|path| root.join(path));
     let scripts = called.filter(|file| is_script(file) && !file.ends_with("zkServer.sh"));
     let mut texts: Vec<_> = scripts.map(|file| commands(&file)).collect();
     texts.push(text);

@@ -15,6 +15,7 @@ use zkd_io::disk::ReadOnlyDisk;
 
 use super::cron_jobs;
 use super::report::MigrationReport;
+use crate::backup::store::Location;
 use crate::common::values;
 
 /// How the modules were named in 0.6.0's filters, at their top level. `zkd::disk` and `zkd::net` still exist.
@@ -111,7 +112,8 @@ fn matches_nothing(module: &str) -> String {
     format!("names the module {module}, which matches nothing; use the names that the log lines have")
 }
 
-/// What no longer works in the `text` of a job and its scripts. `encrypts`: some job writes encrypted backups.
+/// What no longer works in the `text` of a job and its scripts. `encrypts`: some job writes encrypted backups,
+/// which decides where a location cannot be seen.
 fn job_findings(text: &str, config: &Config, encrypts: bool) -> Vec<String> {
     let mut findings = Vec::from_iter(removed_module(text).map(matches_nothing));
     for command in text.split(['\n', '|', '&', ';']) {
@@ -120,7 +122,8 @@ fn job_findings(text: &str, config: &Config, encrypts: bool) -> Vec<String> {
         if let Some(start) = words.iter().position(|word| is_zkd(word)) {
             findings.extend(refused_options(&words[start + 1..]));
             let has_key = has("--identity") || text.contains("ZKD_BACKUP_IDENTITY");
-            if encrypts && has("backup") && has("verify") && !has_key && !has("--checksums-only") {
+            let verifies = has("backup") && has("verify") && !has_key && !has("--checksums-only");
+            if verifies && words[start + 1..].iter().find_map(|word| has_encrypted_backups(word)).unwrap_or(encrypts) {
                 findings.push("verifies backups without a key, which fails for encrypted ones; add --identity or --checksums-only".to_owned());
             }
         }
@@ -135,7 +138,9 @@ fn job_findings(text: &str, config: &Config, encrypts: bool) -> Vec<String> {
         }
     }
     let admits_addresses = config.admin.operators.iter().any(|(scheme, _)| scheme == "ip");
-    if text.contains("Authorization: ip") && !admits_addresses && !config.admin.allow_anonymous {
+    // With that header, a client certificate is a login too.
+    let has_only_address = text.contains("Authorization: ip") && !text.contains("--cert");
+    if has_only_address && !admits_addresses && !config.admin.allow_anonymous {
         findings.push(
             "logs in by its address, which gives no operator rights unless admin.operators names it; use `sudo zkd`, or an \
              operator's password"
@@ -145,9 +150,18 @@ fn job_findings(text: &str, config: &Config, encrypts: bool) -> Vec<String> {
     findings
 }
 
-/// Whether a word of a command is the binary, or a variable named after it.
+/// `None` unless `word` is a directory with backups. No bucket is asked, because the job's credentials are unknown.
+fn has_encrypted_backups(word: &str) -> Option<bool> {
+    if !word.starts_with('/') {
+        return None;
+    }
+    let backups = Location::open(word).ok()?.catalog().ok()?.backups;
+    (!backups.is_empty()).then(|| backups.iter().any(|backup| !backup.manifest().recipients.is_empty()))
+}
+
+/// Whether a word of a command is the binary, a variable named after it, or the one with the options of its backup service.
 fn is_zkd(word: &str) -> bool {
-    Path::new(word).ends_with("zkd") || ["$ZKD", "${ZKD}"].contains(&word)
+    Path::new(word).ends_with("zkd") || ["$ZKD", "${ZKD}", "ZKD_BACKUP_OPTIONS"].contains(&word)
 }
 
 /// Why zkd would refuse these arguments, which 0.6.0 accepted.
@@ -198,6 +212,23 @@ mod tests {
     }
 
     #[test]
+    fn the_backup_service_and_scripts_without_a_path_are_read() {
+        let root = tempfile::tempdir().expect("a directory");
+        for (name, text) in [
+            ("etc/default/zkd-backup", "ZKD_BACKUP_OPTIONS=\"--keep-for 6m\"\n"),
+            ("etc/cron.d/zk", "0 1 * * * root nightly.sh\n"),
+            ("usr/local/bin/nightly.sh", "#!/bin/sh\nzkd backup /b --admin zk1:8080\n"),
+        ] {
+            let file = root.path().join(name);
+            fs::create_dir_all(file.parent().expect("a parent")).and_then(|()| fs::write(file, text)).expect("written");
+        }
+        let mut found = MigrationReport::default();
+        report(root.path(), &Config::valid_part("zoo.cfg", "dataDir=/data\n", &[]), None, &mut found);
+        let has = |start: &str| found.warnings.iter().any(|warning| warning.contains(start));
+        assert!(has("zkd-backup passes --keep-for") && has("cron.d/zk passes --admin"), "{:?}", found.warnings);
+    }
+
+    #[test]
     fn jobs_that_go_on_working_are_not() {
         for job in [
             "zkd cert renew --ca --dir /etc/ca",
@@ -208,6 +239,7 @@ mod tests {
             "zkd status zk1:2181 | other --admin root --ca ca.pem",
             "RUST_LOG=zkd::client=debug,zkd::replication::peer=debug",
             "touch /var/lib/other/initialize",
+            "curl --cert backup.pem -H Authorization: ip https://zk1:8080/commands/snapshot",
         ] {
             assert_eq!(findings(job, ""), [""; 0], "{job}");
         }
