@@ -28,7 +28,7 @@ PROMTOOL = shutil.which("promtool") or os.path.expanduser("~/.cache/zkd-tests/pr
 # Words of PromQL, and labels.
 NO_METRICS = {"by", "on", "and", "or", "sum", "max", "min", "rate", "increase", "floor", "scalar", "group_right", "job", "instance",
               "zookeeper", "quantile", "__rate_interval", "m", "h", "s", "e", "time", "max_over_time", "changes",
-              "group", "last_over_time", "unless", "offset"}
+              "group", "last_over_time", "unless", "offset", "count", "group_left"}
 
 
 def rules_pass():

@@ -18,7 +18,6 @@ import http.client
 import json
 import re
 import resource
-import ssl
 import sys
 import tempfile
 import threading
@@ -102,8 +101,6 @@ class Site:
     def __init__(self, small: SmallServers, directory: str) -> None:
         authority = Authority(directory)
         self.tls = client_context(authority, authority.issue("client", "/CN=client"))
-        # The test's CA has no key usage extension.
-        self.tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
         self.limit_mib = small.memory_mib
         stores = store_settings(authority.issue("server", "/CN=server"), authority.pem)
         self.ensemble = Ensemble(small.make, 3, {**SETTINGS, **stores})

@@ -151,7 +151,9 @@ def damage(zkd: str, s3: S3Server) -> str:
             harm(next(Path(it.files, damaged["name"]).glob("snapshot.*")))
             it.proxy.requests.clear()
             said = it.back_up(*incremental)
+            # Only the new backup is read, to verify it.
             fetched = [request for request in it.proxy.requests if request.startswith("GET ") and request.endswith(".gz")]
+            fetched = [request for request in fetched if "/%s/" % it.backups()[0]["name"] not in request]
             assert "it is left as it is" in said and not fetched, (said, fetched)
             assert it.backups()[1] == damaged, it.backups()
             it.run("backup", "verify", it.location, it.backups()[0]["name"])

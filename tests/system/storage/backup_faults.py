@@ -158,7 +158,7 @@ def main():
         # The next part causes a merge, and its requests are too many to try them all.
         shutil.rmtree(it.files)
         trial.write()
-        it.back_up()
+        it.back_up("--new-ensemble")
         for parts in (MERGED_PARTS - 1, 1):
             trial.add_parts(parts)
             trial.save()

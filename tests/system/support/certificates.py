@@ -84,6 +84,8 @@ def client_context(authority, pem=None):
     """Lets a Python client connect with TLS, and with the certificate in `pem` if there is one."""
     context = ssl.create_default_context(cafile=authority.pem)
     context.check_hostname = False
+    # Like many real ones, the authority has no keyUsage, which only Python insists on.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if pem:
         context.load_cert_chain(pem)
     return context

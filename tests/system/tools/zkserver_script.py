@@ -266,6 +266,8 @@ def clean_up(installation):
                 os.utime(file, (1700000000 + number * 50000, 1700000000 + number * 50000))
         for words in ("-n 2", "-n x", "", "-n 3"):
             output, errors, code = installation.run(words, "zkCleanup.sh", ZOOCFGDIR="DIR/clean-%s" % name, TZ="UTC")
+            # Since Java 20, a narrow space comes before AM and PM. An ASCII locale makes a question mark of it.
+            output = re.sub(r"[?\u202f](?=[AP]M\t)", " ", output)
             removed = sorted(line for line in output.splitlines() if line.startswith("Removing"))
             errors = [line for line in errors.splitlines() if not line.startswith(("[main]", "SLF4J"))]
             installation.note("zkCleanup.sh %s in %s" % (words, name), (removed, errors, code))
