@@ -66,7 +66,7 @@ NEWER_METRICS = ("op_count_", "ttl_node_", "serving", "last_processed_zxid", "di
                  "memory_max_bytes", "data_bytes", "data_max_bytes", "watch_memory_", "refused_", "rate_limited_requests",
                  "soft_quota_warnings", "sequence_number_warnings", "self_repair", "tree_digest_differs", "file_damage_", "scrubs_completed",
                  "last_backup_", "followers", "child_list_bytes", "incomplete_watch_replays", "reported_by_app_rules",
-                 "request_memory_shortages")
+                 "request_memory_shortages", "failed_link_tests")
 # A leader has these for each learner.
 LEARNER_METRICS = ("learner_handler_qp_size", "learner_handler_qp_time_ms", "ack_latency")
 # Apache 3.9 does not have these commands: the first is from its development branch, the others are zkd's own.
