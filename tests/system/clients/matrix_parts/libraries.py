@@ -48,5 +48,5 @@ LIBRARIES = (
     Library("node", "node-zookeeper-client 1.1.3", builds.NODE, ("node", "{0}/driver.js"), has_tls=False),
     Library("rust", "zookeeper-client 0.11.2 (Rust)", builds.RUST, BINARY),
     Library("clickhouse-25.8", "ClickHouse 25.8", builds.OLD_CHDB, CLICKHOUSE, is_clickhouse=True),
-    Library("clickhouse", "ClickHouse 26.11", builds.NEWEST_PYTHON, CLICKHOUSE, is_clickhouse=True),
+    Library("clickhouse", "ClickHouse 26.12", builds.NEWEST_PYTHON, CLICKHOUSE, is_clickhouse=True),
 )
