@@ -51,9 +51,9 @@ def java(get_jars: str, driver: str, manifest: str | None = None) -> Build:
                  % (get_jars, driver), manifest)
 
 
-def pip(packages: str) -> Build:
+def pip(packages: str, python: str = sys.executable) -> Build:
     return Build("python", "%s -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --no-deps --target . %s"
-                 % (shlex.quote(sys.executable), packages))
+                 % (shlex.quote(python), packages))
 
 
 MAVEN = "mvn --quiet --batch-mode -Dstyle.color=never dependency:copy-dependencies -DoutputDirectory=lib --activate-profiles "
@@ -64,7 +64,9 @@ JAVA_310 = java('ln -s "$CACHE/servers/apache-3.10" lib', "ApacheDriver", "tests
 CURATOR = java('ln -s "$CACHE/examples/java/lib" lib', "CuratorDriver", "examples/java/pom.xml")
 NEWEST_PYTHON = Build("python", "true")
 OLD_KAZOO = pip("kazoo==2.8.0 six==1.17.0")
-OLD_CHDB = pip("chdb==3.7.2 pyarrow==27.0.0")
+# This old release does not load in the newest Python.
+DEBIANS_PYTHON = "/usr/bin/python3"
+OLD_CHDB = pip("chdb==3.7.2 pyarrow==27.0.0", DEBIANS_PYTHON)
 # Debian's library is built without TLS. The npm package of examples/node has Apache's source, and has run its configure script.
 C = Build("c", """
     zk="$CACHE/examples/node/node_modules/zookeeper/deps/zookeeper-client-c"

@@ -29,9 +29,13 @@ class Library:
 
 JAVA = ("java", "-Xmx256m", "-XX:+UseSerialGC", *QUICK_START, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", "{0}:{0}/lib/*")
 KAZOO = (sys.executable, "{0}/kazoo_driver.py")
-CLICKHOUSE = ("env", "AWS_EC2_METADATA_DISABLED=true", sys.executable, "{0}/clickhouse_driver.py")
 BINARY = ("{0}/driver",)
 KAZOO_LOCK = (("lock", "other__lock__"),)
+
+
+def clickhouse(python: str) -> tuple[str, ...]:
+    return "env", "AWS_EC2_METADATA_DISABLED=true", python, "{0}/clickhouse_driver.py"
+
 
 LIBRARIES = (
     Library("java-3.4", "Java 3.4.12", builds.JAVA_34, (*JAVA, "ApacheDriver"), has_tls=False),
@@ -47,6 +51,6 @@ LIBRARIES = (
     Library("go", "go-zookeeper 1.0.4", builds.GO, BINARY, locks=(("lock", "lock-"),)),
     Library("node", "node-zookeeper-client 1.1.3", builds.NODE, ("node", "{0}/driver.js"), has_tls=False),
     Library("rust", "zookeeper-client 0.11.2 (Rust)", builds.RUST, BINARY),
-    Library("clickhouse-25.8", "ClickHouse 25.8", builds.OLD_CHDB, CLICKHOUSE, is_clickhouse=True),
-    Library("clickhouse", "ClickHouse 26.12", builds.NEWEST_PYTHON, CLICKHOUSE, is_clickhouse=True),
+    Library("clickhouse-25.8", "ClickHouse 25.8", builds.OLD_CHDB, clickhouse(builds.DEBIANS_PYTHON), is_clickhouse=True),
+    Library("clickhouse", "ClickHouse 26.12", builds.NEWEST_PYTHON, clickhouse(sys.executable), is_clickhouse=True),
 )
