@@ -8,6 +8,8 @@ from xml.sax.saxutils import escape
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "zkd-tests" / "applications"
 JAVA_SOURCES = Path(__file__).resolve().parent / "java"
+# Debian's Java 17. Hadoop's libraries, which several of these systems use, fail on Java 24 and later.
+JDK = Path("/usr/lib/jvm/default-java/bin")
 # What Spark and Flink need from Java 17.
 OPENED = tuple(f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in (
     "java.lang", "java.lang.invoke", "java.lang.reflect", "java.io", "java.math", "java.net", "java.nio", "java.security",
@@ -42,16 +44,16 @@ def class_path(name: str, artifacts: Sequence[str], managed: Sequence[str] = (),
 def compiled(name: str, jars: str, source: str) -> str:
     """Compiles one of our sources in java/, unless that is done; returns a class path with its classes and then these jars."""
     classes, compiled_from = CACHE / name / "classes", CACHE / name / "compiled-from"
-    text = jars + (JAVA_SOURCES / source).read_text()
+    text = f"{JDK.resolve()}:{jars}" + (JAVA_SOURCES / source).read_text()
     if not compiled_from.exists() or compiled_from.read_text() != text:
-        subprocess.run(["javac", "-cp", jars, "-d", classes, JAVA_SOURCES / source], check=True)
+        subprocess.run([JDK / "javac", "-cp", jars, "-d", classes, JAVA_SOURCES / source], check=True)
         compiled_from.write_text(text)
     return f"{classes}:{jars}"
 
 
 def java(classes: str, heap: str, *arguments: str | Path) -> list[str | Path]:
     """The command that runs a main class."""
-    return ["java", *LOGGING, f"-Xmx{heap}", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classes, *arguments]
+    return [JDK / "java", *LOGGING, f"-Xmx{heap}", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classes, *arguments]
 
 
 def _pom(artifacts: Sequence[str], managed: Sequence[str], without: Sequence[str]) -> str:

@@ -26,7 +26,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from support.client import Client, error_code
-from support.codes import SESSION_CLOSED_REQUIRE_SASL_AUTH
+from support.codes import NO_AUTH, SESSION_CLOSED_REQUIRE_SASL_AUTH
 from support.comparisons import assert_equal
 from support.containers import ROOT, run
 from support.engine import Project, engine, enter_own_host
@@ -348,7 +348,8 @@ def check_logins(podman):
     admits = {**BITNAMI.login, "ZOO_CFG_sessionRequireClientSASLAuth": "false"}
     with podman.run(podman.image("bitnami"), admits, {"/opt/bitnami/zookeeper/conf/zoo.cfg": old, **jaas}) as container:
         container.expect_serving()
-        assert "zkd sets no ACL" in container.log_text()
+        with Client(PORT, host=container.address) as client:
+            assert_equal("an anonymous create below /", error_code(client.create, "/anonymous"), NO_AUTH)
 
     for model in MODELS:
         volumes = new_volumes(podman, model)
