@@ -112,8 +112,8 @@ fn matches_nothing(module: &str) -> String {
     format!("names the module {module}, which matches nothing; use the names that the log lines have")
 }
 
-/// What no longer works in the `text` of a job and its scripts. `encrypts`: some job writes encrypted backups,
-/// which decides where a location cannot be seen.
+/// What no longer works in the `text` of a job and its scripts. `encrypts`: some job writes encrypted backups.
+/// A location that cannot be read from here then counts as encrypted.
 fn job_findings(text: &str, config: &Config, encrypts: bool) -> Vec<String> {
     let mut findings = Vec::from_iter(removed_module(text).map(matches_nothing));
     for command in text.split(['\n', '|', '&', ';']) {

@@ -84,9 +84,12 @@ impl RestoredPoint {
     /// The command of `args`, with the absolute point, and the `operators` that were chosen: all hosts must choose alike.
     pub(super) fn command(&self, args: &RestoreArgs, operators: Option<Operators>, needs_force: bool) -> String {
         let option = |name: &str, path: &Path| format!("{name} {}", quoted(&path.to_string_lossy()));
-        let suspect = self.backup.iter().filter(|backup| backup.manifest().is_suspect);
-        let mut words: Vec<_> =
-            suspect.map(|backup| format!("{ACCEPT_LOSS_VARIABLE}={}", backup.loss_name())).collect();
+        let mut words = Vec::new();
+        if let Some(backup) = &self.backup
+            && backup.manifest().is_suspect
+        {
+            words.push(format!("{ACCEPT_LOSS_VARIABLE}={}", backup.loss_name()));
+        }
         words.extend(["zkd restore".to_owned(), quoted(&args.source.source)]);
         words.extend(args.source.data_log_dir.iter().map(|dir| option("--data-log-dir", dir)));
         for file in &args.source.identity.identity_files {
