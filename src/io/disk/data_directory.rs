@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Deref;
 use std::os::unix::fs::MetadataExt;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
@@ -40,6 +41,8 @@ pub struct DataDirectory {
     conflict: OnceLock<String>,
     /// The path of the directory in which the files are, once other data have taken their place.
     refuge: Mutex<Option<String>>,
+    /// The free bytes that the log must leave alone, because they are meant for the reserve.
+    withheld_bytes: AtomicU64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -107,6 +110,7 @@ impl DataDirectory {
             newest_log: Mutex::default(),
             conflict: OnceLock::new(),
             refuge: Mutex::default(),
+            withheld_bytes: AtomicU64::new(0),
         })
     }
 
@@ -333,6 +337,18 @@ impl DataDirectory {
         self.conflict.get_or_init(|| reason);
     }
 
+    /// Keeps the log from taking this many of the free bytes, until the next call.
+    pub fn withhold_from_log(&self, bytes: u64) {
+        self.withheld_bytes.store(bytes, Ordering::SeqCst);
+    }
+
+    /// The bytes by which the log may grow.
+    pub(super) fn room_for_log(&self) -> u64 {
+        // In this order, space that is freed after it was withheld is never counted.
+        let room = self.volume().room();
+        room.saturating_sub(self.withheld_bytes.load(Ordering::SeqCst))
+    }
+
     /// Why the server must stop without writing another log or snapshot, if it must. This does not touch the disk.
     #[must_use]
     pub fn conflict(&self) -> Option<String> {
@@ -376,6 +392,16 @@ mod tests {
         let root = Directory::open(root).expect("opens");
         let files = root.subdirectory(VERSION_DIR).expect("opens");
         DataDirectory::new(root, files).expect("lists")
+    }
+
+    #[test]
+    fn the_log_gets_withheld_space_only_when_it_is_released() {
+        let root = tempfile::tempdir().expect("a directory");
+        let dir = open(root.path());
+        dir.withhold_from_log(dir.volume().total);
+        assert_eq!(dir.room_for_log(), 0);
+        dir.withhold_from_log(0);
+        assert_ne!(dir.room_for_log(), 0);
     }
 
     #[test]

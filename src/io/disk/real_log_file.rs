@@ -93,7 +93,7 @@ impl LogDir for RealLogDir {
     }
 
     fn room(&mut self) -> u64 {
-        self.dir.volume().room()
+        self.dir.room_for_log()
     }
 
     fn lacks(&mut self, name: &str) -> bool {

@@ -160,8 +160,7 @@ impl SpaceKeeper {
         if !awaits_commit {
             self.yields_reserve = false;
         }
-        if is_short && has_autopurge && self.give_up_oldest(&usage, progress) {
-            self.reserve_freed_space(progress);
+        if is_short && has_autopurge && self.give_up_oldest(&usage, &facts, progress) {
             return Ok(Duration::ZERO);
         }
         if awaits_commit && has_autopurge && log_waits && self.pulse.disk_is_full() {
@@ -245,21 +244,25 @@ impl SpaceKeeper {
         }
     }
 
-    /// Goes one step below `autopurge.snapRetainCount`. Returns whether the files have changed.
-    fn give_up_oldest(&mut self, usage: &DiskUsage, progress: LogProgress) -> bool {
+    /// Goes one step below `autopurge.snapRetainCount`, and gives the space to the reserve. Returns whether the files have changed.
+    fn give_up_oldest(&mut self, usage: &DiskUsage, facts: &SpaceFacts, progress: LogProgress) -> bool {
         let Some(old) = self.steps.give_up(self.now(), &*self.disk, &usage.files, progress) else { return false };
         // If a snapshot has been finished or removed meanwhile, the usual purge may be enough.
         if self.measure().is_ok_and(|(now, _)| now.files.snapshots != usage.files.snapshots) {
             return true;
         }
+        // These may be the last files that can go. If a busy log took their space, no snapshot could ever make it removable.
+        self.disk.log_dir().withhold_from_log(facts.owed_to_reserve());
         let are_gone = remove_files(&*self.disk, &old);
         if are_gone {
             self.warnings.note_given_up(old.snapshots.len(), usage.files.snapshots.len() - old.snapshots.len());
+            self.reserve_freed_space(progress);
         }
+        self.disk.log_dir().withhold_from_log(0);
         are_gone
     }
 
-    /// Gives the space of removed files to the reserve as soon as it is free, before the log takes it.
+    /// Gives the space of removed files to the reserve as soon as it is free.
     fn reserve_freed_space(&self, progress: LogProgress) {
         let began = Instant::now();
         while let Ok((usage, facts)) = self.measure() {

@@ -61,6 +61,11 @@ impl SpaceFacts {
         }
     }
 
+    /// What the reserve lacks of the space that it shares with the log.
+    pub(super) fn owed_to_reserve(&self) -> u64 {
+        if self.is_shared() { self.reserve_wanted().saturating_sub(self.reserved) } else { 0 }
+    }
+
     /// Whether the next snapshot can be written.
     pub(super) fn snapshot_fits(&self) -> bool {
         self.next_snapshot <= self.reserved + self.snapshot_volume.room()
@@ -130,8 +135,7 @@ impl SpaceFacts {
 
     /// What the log can still take once the reserve is complete.
     fn log_room(&self) -> u64 {
-        let takes_reserve = self.is_shared() && self.reserve_fits();
-        let missing = if takes_reserve { self.reserve_wanted().saturating_sub(self.reserved) } else { 0 };
+        let missing = if self.reserve_fits() { self.owed_to_reserve() } else { 0 };
         self.log_volume.room().saturating_sub(missing)
     }
 
