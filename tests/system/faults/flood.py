@@ -19,14 +19,21 @@ from dataclasses import dataclass, field
 from support.client import Client
 from support.client_threads import ClientThreads
 from support.codes import EPHEMERAL_SEQUENTIAL
-from support.ensemble import Ensemble, apache39, zkd
+from support.ensemble import Ensemble, zkd
 from support.greedy_clients import FLOOD_BYTES, FLOOD_IN_FLIGHT, make_flood
-from support.servers import Server
+from support.servers import Apache39, Server
 
 QUIET_SECONDS = 2
 PAUSE_SECONDS = 0.02
 # Lets a JVM compile the path of a write before it is measured.
 WARM_UP_WRITES = 1000
+
+
+class ApacheWithLargeHeap(Apache39):
+    """With the 1 GB of the other tests, the flood ends the leader with an OutOfMemoryError."""
+
+    def jvm_options(self) -> list[str]:
+        return [*super().jvm_options(), "-Xmx4000m"]
 
 
 @dataclass
@@ -90,7 +97,7 @@ def main() -> int:
     parser.add_argument("--rounds", type=int, default=3, help="for each binary (default 3)")
     parser.add_argument("--seconds", type=float, default=5, help="of the flood in each round (default 5)")
     args = parser.parse_args()
-    kinds = {path: zkd(path) for path in args.zkd} | ({"Apache ZooKeeper 3.9": apache39} if args.apache else {})
+    kinds = {path: zkd(path) for path in args.zkd} | ({"Apache ZooKeeper 3.9": ApacheWithLargeHeap} if args.apache else {})
     results = {name: Measurements() for name in kinds}
     for _ in range(args.rounds):
         for name, kind in kinds.items():
