@@ -84,7 +84,7 @@ pub(super) fn jobs(root: &Path) -> Vec<PathBuf> {
 
 /// The texts of a job and of the scripts that it calls, without comments and quotes.
 pub(super) fn texts(root: &Path, job: &Path) -> Vec<String> {
-    let text = commands(job).replace(';', " ");
+    let text = commands(job).replace(';', " ; ");
     // `join` leaves an absolute path as it is.
     let paths: BTreeSet<_> = words(&text).flat_map(|word| SCRIPT_DIRS.map(|dir| Path::new(dir).join(word))).collect();
     let called = paths.iter().filter_map(|path| path.strip_prefix("/").ok()).map(|path| root.join(path));

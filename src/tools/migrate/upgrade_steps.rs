@@ -127,6 +127,11 @@ fn job_findings(text: &str, config: &Config, encrypts: bool) -> Vec<String> {
                 findings.push("verifies backups without a key, which fails for encrypted ones; add --identity or --checksums-only".to_owned());
             }
         }
+        if deletes_several_paths(command) {
+            findings.push(
+                "gives the shell several paths to delete, which it refuses; only the first was deleted, so keep only that".to_owned(),
+            );
+        }
         let names = |file: &str| words.iter().any(|word| Path::new(word).ends_with(file));
         let is_in_data = words.iter().any(|word| Path::new(word).starts_with(&config.data_dir));
         if names("acceptTree") || has("rm") && names("ensembleRecord") {
@@ -150,6 +155,15 @@ fn job_findings(text: &str, config: &Config, encrypts: bool) -> Vec<String> {
     findings
 }
 
+/// Whether `command` passes a deletion to the shell with a surplus path, which 0.6.0 ignored.
+fn deletes_several_paths(command: &str) -> bool {
+    let before_redirections = command.split(['<', '>']).next().unwrap_or_default();
+    let words = cron_jobs::words(before_redirections);
+    let arguments = words.skip_while(|word| !is_zkd(word) && !word.ends_with("zkCli.sh"));
+    let deletion = arguments.skip_while(|word| !["delete", "deleteall", "delquota"].contains(word));
+    deletion.filter(|word| word.starts_with('/')).count() > 1
+}
+
 /// `None` unless `word` is a directory with backups. No bucket is asked, because the job's credentials are unknown.
 fn has_encrypted_backups(word: &str) -> Option<bool> {
     if !word.starts_with('/') {
@@ -167,20 +181,27 @@ fn is_zkd(word: &str) -> bool {
 /// Why zkd would refuse these arguments, which 0.6.0 accepted.
 fn refused_options(arguments: &[&str]) -> Vec<String> {
     let renews = arguments.windows(2).any(|pair| pair == ["cert", "renew"]);
-    let refusal = |pair: &[&str]| {
+    let refusal = |(at, pair): (usize, &[&str])| {
         let (option, value) = (pair[0], pair[1]);
         let is_literal = !value.contains('$');
+        // The quotes are gone, so a time of day is a word of its own.
+        let is_time_next = arguments.get(at + 2).is_some_and(|next| next.contains(':') || next.contains('$'));
         let why = match option {
             "--admin" => "write --server http://HOST:PORT".to_owned(),
             "--ca" if !renews => "write --cacert".to_owned(),
             "--timeout-ms" => "write --session-timeout, with a duration such as 30s".to_owned(),
             "--keep-for" if is_literal => values::retention(value).err()?.to_string(),
             "--zxid" | "--before" if is_literal => values::zxid(value).err()?.to_string(),
+            "--time" if is_date(value) && !is_time_next => values::time(value).err()?.to_string(),
             _ => return None,
         };
         Some(format!("passes {option} in a form that zkd refuses: {why}"))
     };
-    arguments.windows(2).filter_map(refusal).collect()
+    arguments.windows(2).enumerate().filter_map(refusal).collect()
+}
+
+fn is_date(word: &str) -> bool {
+    word.parse::<jiff::civil::Date>().is_ok()
 }
 
 #[cfg(test)]
@@ -199,6 +220,8 @@ mod tests {
             ("cd /b && $ZKD bench --timeout-ms 30000", "--session-timeout"),
             ("zkd backup /b --keep-for 6m > /dev/null", "--keep-for"),
             ("zkd export /b / --zxid 100000003", "--zxid"),
+            ("zkd export /b / --time 2026-12-20 --output /e", "23:59"),
+            ("/opt/zk/bin/zkCli.sh -server zk1 deleteall /a /b > /dev/null", "several paths"),
             ("zkd backup verify /b || mail root", "--identity"),
             ("Environment=RUST_LOG=info,zkd::peer::leading=debug", "zkd::peer"),
             ("touch /data/version-2/acceptTree", "accept a loss"),
@@ -216,7 +239,7 @@ mod tests {
         let root = tempfile::tempdir().expect("a directory");
         for (name, text) in [
             ("etc/default/zkd-backup", "ZKD_BACKUP_OPTIONS=\"--keep-for 6m\"\n"),
-            ("etc/cron.d/zk", "0 1 * * * root nightly.sh\n"),
+            ("etc/cron.d/zk", "0 1 * * * root nightly.sh\n0 2 * * * root zkd cli delete /a;/bin/true\n"),
             ("usr/local/bin/nightly.sh", "#!/bin/sh\nzkd backup /b --admin zk1:8080\n"),
         ] {
             let file = root.path().join(name);
@@ -226,6 +249,7 @@ mod tests {
         report(root.path(), &Config::valid_part("zoo.cfg", "dataDir=/data\n", &[]), None, &mut found);
         let has = |start: &str| found.warnings.iter().any(|warning| warning.contains(start));
         assert!(has("zkd-backup passes --keep-for") && has("cron.d/zk passes --admin"), "{:?}", found.warnings);
+        assert!(!has("several paths"), "a semicolon ends the command");
     }
 
     #[test]
@@ -234,6 +258,10 @@ mod tests {
             "zkd cert renew --ca --dir /etc/ca",
             "zkd init --admin-port 8080 zk1",
             "zkd backup /b --keep-for 30d; zkd backup /c --keep-for $DAYS",
+            "zkd export /b / --time 2026-12-20 10:15; zkd export /b / --time 2026-12-20T10:15:00Z",
+            "zkd export /b / --time 2026-12-20 $HOUR; zkd export /b / --time 2h ago",
+            "zkd cli deleteall /a -b 100 > /dev/null 2> /var/log/errors",
+            "other delete /a /b",
             "zkd backup verify /b --checksums-only",
             "ZKD_BACKUP_IDENTITY=/key\nzkd backup verify /b",
             "zkd status zk1:2181 | other --admin root --ca ca.pem",
