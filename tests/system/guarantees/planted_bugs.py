@@ -15,6 +15,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
@@ -90,7 +91,7 @@ def run_check(binary: Path, bug_name: str, *options: str) -> subprocess.Complete
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
 
 
-def hunt(binary: Path, bug: Bug) -> bool:
+def hunt(binary: Path, bug: Bug, is_over: threading.Event) -> bool:
     """Prints the bug's row of the table, and returns whether it has violated its promise."""
     began, runs, violated, output = time.monotonic(), 0, [], ""
     options, runs_max = [], 1
@@ -102,6 +103,8 @@ def hunt(binary: Path, bug: Bug) -> bool:
         with tempfile.TemporaryDirectory() as kept:
             output = run_check(binary, bug["name"], f"--keep={kept}", *options).stdout
         violated = re.findall(r"(?m)^VIOLATED +(\S+)", output)
+        if is_over.is_set():
+            return False
     is_caught = bug["breaks"] in violated
     others = ", ".join(name for name in violated if name != bug["breaks"]) or "-"
     print(f"| {bug['name']} | {bug['breaks'] if is_caught else 'NOT CAUGHT'} | {others} | {runs} | {time.monotonic() - began:.0f} |", flush=True)
@@ -130,8 +133,13 @@ def main() -> int:
     if not args.words and (clean := run_check(binary, "", "--minutes=1")).returncode != 0:
         sys.exit(f"the binary fails without a bug:\n{clean.stdout}")
     print("| bug | caught by | also violates | runs | seconds |\n" + "| --- " * 5 + "|", flush=True)
+    is_over = threading.Event()
     with ThreadPoolExecutor(BUGS_AT_ONCE) as pool:
-        caught = sum(pool.map(lambda bug: hunt(binary, bug), chosen))
+        try:
+            caught = sum(pool.map(lambda bug: hunt(binary, bug, is_over), chosen))
+        finally:
+            # Ctrl-C ends the present runs, but the threads would begin new ones.
+            is_over.set()
     print(f"the checks have caught {caught} of {len(chosen)} planted bugs")
     return 0 if caught == len(chosen) else 1
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from support.waiting import wait_until
+from support.waiting import PATIENCE_SECONDS, wait_until
 
 SOURCES = Path(__file__).resolve().parent.parent / "checker"
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "zkd-tests" / "guarantees"
@@ -63,6 +63,10 @@ class NoWrites(AssertionError):
     """The clients get no writes acknowledged."""
 
 
+class NoFinalReads(AssertionError):
+    """The clients could not read what each server has in the end. Their history up to there is complete."""
+
+
 class Clients:
     """The running clients."""
 
@@ -92,11 +96,12 @@ class Clients:
 @contextlib.contextmanager
 def running_clients(history: Path, addresses: list[str], options: list[str]) -> Iterator[Clients]:
     """At the end of the block the clients stop, and read what each server has. So all servers must serve then."""
-    command = [str(program()), "record", *options, str(history), *addresses]
+    command = [str(program()), "record", f"-patience={PATIENCE_SECONDS}s", *options, str(history), *addresses]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         try:
             yield Clients(process)
         except BaseException:
             process.terminate()
             raise
-    assert process.returncode == 0, f"the clients have exited with status {process.returncode}"
+    if process.returncode != 0:
+        raise NoFinalReads(f"the clients have exited with status {process.returncode}")

@@ -100,13 +100,17 @@ class Campaign:
             # Apache may give a client that reuses request IDs the response to an older request.
             options = [f"-seed={self.rng.getrandbits(32)}", f"-restart-xids={self.tally.is_all_zkd}",
                        *(lock_outs.client_options if lock_outs else ())]
-            with checker.running_clients(directory / HISTORY, addresses, options) as clients:
-                clients.wait_for_writes()
-                try:
-                    self.inject_faults(cluster, plan.timing, clients, until)
-                except checker.NoWrites as error:
-                    # The servers may have lost the znodes that the clients write to, which the history then shows.
-                    failure = error
+            try:
+                with checker.running_clients(directory / HISTORY, addresses, options) as clients:
+                    clients.wait_for_writes()
+                    try:
+                        self.inject_faults(cluster, plan.timing, clients, until)
+                    except checker.NoWrites as error:
+                        # The servers may have lost the znodes that the clients write to, which the history then shows.
+                        failure = error
+            except checker.NoFinalReads as error:
+                # The history may show what has broken that server.
+                failure = failure or error
             try:
                 cluster.assert_no_errors()
             except AssertionError as error:

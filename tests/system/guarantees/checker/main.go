@@ -23,6 +23,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"time"
 )
 
 func main() {
@@ -61,6 +62,7 @@ func parseOptions(words []string) (string, options, error) {
 	flags := flag.NewFlagSet("record", flag.ExitOnError)
 	flags.Int64Var(&given.seed, "seed", 1, "of the clients' choices")
 	flags.BoolVar(&given.restartsXids, "restart-xids", false, "some clients number their requests from 1 on each connection, as kazoo does")
+	flags.DurationVar(&given.patience, "patience", 3*time.Minute, "for each request that prepares the tree, or reads it at the end")
 	flags.Func("secure-server", "HOST:PORT for TLS, once for each server", func(address string) error {
 		given.secureServers = append(given.secureServers, address)
 		return nil

@@ -17,18 +17,16 @@ import (
 	"time"
 )
 
-const (
-	// The roles that prepare the tree, and that read it at the end.
-	roleSetUp, roleAuditor = "setup", "auditor"
-	// How long they keep trying.
-	setUpTimeout = 3 * time.Minute
-)
+// The roles that prepare the tree, and that read it at the end.
+const roleSetUp, roleAuditor = "setup", "auditor"
 
 // options are those of the command `record`.
 type options struct {
 	seed         int64
 	restartsXids bool
 	servers      []string
+	// How long those two roles keep trying.
+	patience time.Duration
 	// The TLS ports of the same servers, and a client's certificate for them. Both may be nil.
 	secureServers []string
 	tls           *tls.Config
@@ -106,14 +104,14 @@ func (t *team) hireAtEachServer(role string, work func(c *Client)) {
 
 // insist repeats a request until it has a result.
 func (c *Client) insist(request Record) (*Record, error) {
-	for began := time.Now(); time.Since(began) < setUpTimeout; {
+	for began := time.Now(); time.Since(began) < c.patience; {
 		if c.conn == nil {
 			c.connect()
 		} else if attempt := request; c.call(&attempt).isDecided() {
 			return &attempt, nil
 		}
 	}
-	return nil, fmt.Errorf("%s gets no result for %s %s within %v", c.name, request.Op, request.Path, setUpTimeout)
+	return nil, fmt.Errorf("%s gets no result for %s %s within %v", c.name, request.Op, request.Path, c.patience)
 }
 
 func (t *team) setUp() error {
