@@ -4,6 +4,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand"
 	"slices"
@@ -19,6 +20,8 @@ const (
 	quietTime = 6 * time.Second
 	// Shorter sessions are not judged: a busy machine can keep a server from reading its sockets for a good part of them.
 	judgedTimeoutMin = 2 * time.Second
+	// A server whose writes pause for longer may have lost its leader: the shortest peerTimeoutMs is 500.
+	pauseInTouchMax = 400 * time.Millisecond
 
 	// A flood is larger than the sockets' buffers, and takes a cache several session timeouts to read.
 	floodMultis, changesPerMulti, cachedNameBytes = 9, 900, 1000
@@ -167,18 +170,37 @@ func checkLiveSession(h *History, v *Verdict) {
 		// By this time a server that works has read a request, and has told the leader.
 		delay := s.timeout * 3 / 8
 		for _, contact := range s.contacts(delay) {
-			// A server that is cut off or paused cannot speak for its clients. This one has passed a later write to the leader in time.
-			// That it applies txns would not show this: after a partition, TCP can resume one direction seconds before the other.
-			at := slices.IndexFunc(h.records, func(r *Record) bool {
-				return r.Server == contact.Server && r.isWrite() && r.isDecided() && r.Call > contact.Call+delay && r.Return < s.expiredAt
-			})
-			if at >= 0 {
+			if write := stayedInTouch(h.records, contact, delay); write != nil && write.Return < s.expiredAt {
 				silence, timeout := time.Duration(s.expiredAt-contact.Call), time.Duration(s.timeout)
-				v.violated(fmt.Sprintf("a session with a timeout of %v has expired %v after a request", timeout, silence.Round(time.Millisecond)), contact, h.records[at])
+				v.violated(fmt.Sprintf("a session with a timeout of %v has expired %v after a request", timeout, silence.Round(time.Millisecond)), contact, write)
 				break
 			}
 		}
 	}
+}
+
+// stayedInTouch returns a write which shows that the server of a request was in touch with the leader from that request until after
+// the delay, or nil. A server that is cut off or paused cannot speak for its clients, and may have closed their connections by the
+// time that it is back. That it applies txns would not show this: after a partition, TCP can resume one direction seconds before the other.
+func stayedInTouch(records []*Record, request *Record, delay int64) *Record {
+	var writes []*Record
+	for _, r := range records {
+		if r.Server == request.Server && r.isWrite() && r.isDecided() && r.Call > request.Call {
+			writes = append(writes, r)
+		}
+	}
+	slices.SortFunc(writes, func(a, b *Record) int { return cmp.Compare(a.Return, b.Return) })
+	inTouchAt := request.Call
+	for _, write := range writes {
+		if write.Return-inTouchAt > int64(pauseInTouchMax) {
+			break
+		}
+		if write.Call > request.Call+delay {
+			return write
+		}
+		inTouchAt = write.Return
+	}
+	return nil
 }
 
 // contacts returns each connection's first request within the timeout before the expiry, if the connection is known to have worked
