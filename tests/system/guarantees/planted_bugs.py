@@ -44,7 +44,7 @@ BUGS_AT_ONCE = 2
 
 def workspace_with(bugs: list[Bug]) -> Edits:
     edits = Edits()
-    edits.plant(bugs, crates=["core", "io"])
+    edits.plant(bugs, crates=["core", "io", "server"])
     # With their own names, the copies would overwrite the artifacts of the real packages in the shared target directory.
     edits.replace("Cargo.toml", 'name = "zkd"', 'name = "zkd-switched"')
     edits.replace("Cargo.toml", 'default-run = "zkd"\n', "")
