@@ -56,21 +56,20 @@ fn only_one_command_of_zkd_cli_on_a_terminal_omits_the_connection() {
     server.connect().create("/a", "value").expect("created");
     let address = server.client_address().to_string();
     let event = "WatchedEvent state:SyncConnected type:None path:null zxid: -1";
-    let apaches = format!("Connecting to {address}\n\nWATCHER::\n\n{event}\n");
-    let is_apaches = |text: &str| text.replacen("value\n", "", 1) == apaches && text.contains("value\n");
+    let apaches = format!("Connecting to {address}\n\nWATCHER::\n\n{event}\nvalue\n");
     let shell = format!("\"$ZKD\" cli -server {address}");
 
     assert_eq!(on_terminal(&format!("{shell} get /a")), "value\n");
     assert_eq!(on_terminal(&format!("{shell} get /b")), "Node does not exist: /b\n");
 
     let piped = succeed(&["cli", "-server", &address, "get", "/a"]);
-    assert!(is_apaches(&piped), "{piped}");
+    assert_eq!(piped, apaches);
     let piped_on_terminal = on_terminal(&format!("{shell} get /a | cat"));
-    assert!(is_apaches(&piped_on_terminal), "{piped_on_terminal}");
+    assert_eq!(piped_on_terminal, apaches);
     let script = server.config_file().with_file_name("zkCli.sh");
     symlink(binary(), &script).expect("a link");
     let of_script = on_terminal(&format!("{} -server {address} get /a", script.display()));
-    assert!(is_apaches(&of_script), "{of_script}");
+    assert_eq!(of_script, apaches);
 
     let watched = on_terminal(&format!("printf 'get -w /a\\nset /a new\\n' | {shell}"));
     assert!(watched.contains(event) && watched.contains("type:NodeDataChanged path:/a"), "{watched}");
@@ -78,6 +77,23 @@ fn only_one_command_of_zkd_cli_on_a_terminal_omits_the_connection() {
     server.stop();
     let failed = on_terminal(&format!("{shell} get /a"));
     assert!(failed.contains("ConnectionLoss") && failed.contains(&format!("cannot connect to {address}")), "{failed}");
+}
+
+#[test]
+fn the_result_of_one_command_is_the_last_line_also_on_a_busy_host() {
+    let server = Server::standalone("");
+    let address = server.client_address().to_string();
+    // The shells compete for the processors, which delays the threads that print their events.
+    std::thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| {
+                for _ in 0..5 {
+                    let output = succeed(&["cli", "-server", &address, "ls", "/"]);
+                    assert_eq!(output.lines().last(), Some("[zookeeper]"), "{output}");
+                }
+            });
+        }
+    });
 }
 
 #[test]

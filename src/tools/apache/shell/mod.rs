@@ -186,9 +186,17 @@ impl Shell {
         host.clone_into(&mut self.host);
         let events = self.events.clone();
         let style = self.style;
+        let mut openings =
+            vec![KeeperState::SyncConnected, KeeperState::ConnectedReadOnly, KeeperState::SaslAuthenticated];
         let client = Client::start(self.settings.options(host)?, move |event| {
             if style.shows(&event) {
                 events.print(&event);
+            }
+            // Scripts take the last line for the result, so the first response waits for these events. Later ones must not
+            // wait for a reader, because the session may hold locks by then.
+            if openings.contains(&event.state) {
+                openings.retain(|state| *state != event.state);
+                events.flush();
             }
         });
         let client = self.client.insert(Arc::new(client.map_err(|error| no_thread(&error))?));
