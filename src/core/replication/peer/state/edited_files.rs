@@ -207,10 +207,15 @@ fn explain_missing_voters(file: &str, membership: &Membership) -> Option<String>
     } else {
         format!("If the entries are outdated, {} and restart", edit_advice(file, in_data))
     };
+    let swap = if in_data.voters().any(|sid| membership.committed().is_observer(sid)) {
+        "To swap voters and observers, take two steps: first make all of them voters, and then the old voters observers. "
+    } else {
+        ""
+    };
     Some(format!(
         "the server.N entries give no vote to a majority of the voters recorded in this server's data ({}). Those may have newer \
          writes, so this server elects no leader without them. If you are removing some of them, start those with their old entries \
-         until a remaining server leads, or remove fewer at a time. {other_meaning}. If this is a copy, or they are gone, go on from the voter with the newest data",
+         until a remaining server leads, or remove fewer at a time. {swap}{other_meaning}. If this is a copy, or they are gone, go on from the voter with the newest data",
         servers(in_data.voters())
     ))
 }
@@ -251,6 +256,17 @@ mod tests {
             let text = explain_missing_voters("zoo.cfg", &membership).expect("a doubt");
             assert!(text.contains("(servers 1, 2, 3)"), "{text}");
             assert_eq!(text.contains("`sed "), offers_edit, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_two_steps_are_named_only_if_old_voters_have_become_observers() {
+        let members = |entries: &str| Ensemble::parse(entries).expect("members");
+        for (entries, is_swap) in [("server.1=a:1:2:observer\nserver.2=b:1:2", true), ("server.2=b:1:2", false)] {
+            let mut membership = Membership::settled(members(entries));
+            membership.keep_files_over(vec![members("server.1=a:1:2\nserver.2=b:1:2:observer")]);
+            let text = explain_missing_voters("zoo.cfg", &membership).expect("a doubt");
+            assert_eq!(text.contains("take two steps"), is_swap, "{text}");
         }
     }
 
