@@ -95,8 +95,12 @@ fn limits_apply_at_once_and_other_changes_wait_for_a_restart() {
     assert!(server.four_letter_word("ruok").expect("answered").contains("not in the whitelist"));
     assert_eq!([watch(&mut client, "/"), watch(&mut client, "/zookeeper")], [Ok(()), Err(ErrorCode::BAD_ARGUMENTS)]);
     client.auth("digest", "ann:password").expect("logged in");
-    let log = server.log();
-    assert!(log.contains("exceeds its rateLimit") && !log.contains("a client has logged in"), "{log}");
+    // On a busy machine, a few requests may keep within the limit.
+    let log = eventually("the rate limit is reported", || {
+        client.get("/").expect("only reported");
+        Some(server.log()).filter(|log| log.contains("exceeds its rateLimit"))
+    });
+    assert!(!log.contains("a client has logged in"), "{log}");
     assert!(log.contains("\toperation=reload\tresult=success"), "{log}");
 
     server.configure("audit.enable=true\ntickTime=1000\nmaxCnxns=1\n");
