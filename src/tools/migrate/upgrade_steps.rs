@@ -129,7 +129,7 @@ fn job_findings(text: &str, config: &Config, encrypts: bool) -> Vec<String> {
         }
         if deletes_several_paths(command) {
             findings.push(
-                "gives the shell several paths to delete, which it refuses; only the first was deleted, so keep only that".to_owned(),
+                "gives the shell several paths to delete, which it refuses; remove all but the first, since 0.6.0 ignored the others".to_owned(),
             );
         }
         let names = |file: &str| words.iter().any(|word| Path::new(word).ends_with(file));
@@ -181,8 +181,9 @@ fn is_zkd(word: &str) -> bool {
 /// Why zkd would refuse these arguments, which 0.6.0 accepted.
 fn refused_options(arguments: &[&str]) -> Vec<String> {
     let renews = arguments.windows(2).any(|pair| pair == ["cert", "renew"]);
-    let refusal = |(at, pair): (usize, &[&str])| {
-        let (option, value) = (pair[0], pair[1]);
+    let refusal = |at: usize| {
+        let option = arguments[at];
+        let value = *arguments.get(at + 1)?;
         let is_literal = !value.contains('$');
         // The quotes are gone, so a time of day is a word of its own.
         let is_time_next = arguments.get(at + 2).is_some_and(|next| next.contains(':') || next.contains('$'));
@@ -197,7 +198,7 @@ fn refused_options(arguments: &[&str]) -> Vec<String> {
         };
         Some(format!("passes {option} in a form that zkd refuses: {why}"))
     };
-    arguments.windows(2).enumerate().filter_map(refusal).collect()
+    (0..arguments.len()).filter_map(refusal).collect()
 }
 
 fn is_date(word: &str) -> bool {

@@ -25,7 +25,7 @@ type options struct {
 	seed         int64
 	restartsXids bool
 	servers      []string
-	// How long those two roles keep trying.
+	// How long a request is repeated that prepares the tree, or reads it at the end.
 	patience time.Duration
 	// The TLS ports of the same servers, and a client's certificate for them. Both may be nil.
 	secureServers []string
