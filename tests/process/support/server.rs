@@ -37,10 +37,8 @@ impl Server {
     /// Writes the configuration, and starts nothing yet. `lines` are added to zoo.cfg.
     pub(crate) fn new(lines: &str) -> Self {
         let address = unused_address();
-        // All are held until all are known, so that they differ.
-        let ports = [(); 4].map(|()| TcpListener::bind((address, 0)).expect("a free port"));
-        let [client_port, quorum_port, election_port, admin_port] =
-            ports.map(|port| port.local_addr().expect("bound").port());
+        let first_port = first_of_free_ports(&[address], 4);
+        let [client_port, quorum_port, election_port, admin_port] = [0, 1, 2, 3].map(|offset| first_port + offset);
         let directory = tempfile::tempdir().expect("a temporary directory");
         let server = Self {
             directory,
@@ -311,8 +309,17 @@ fn client_threads() -> Option<String> {
     Some(std::env::var("ZKD_TEST_CLIENT_THREADS").unwrap_or_else(|_| "3".to_owned())).filter(|count| count != "auto")
 }
 
-/// A loopback address for one server. On Linux, all of 127.0.0.0/8 belongs to this machine. A server with its own
-/// address finds its ports free after a restart, because outgoing connections use 127.0.0.1.
+/// Finds `count` consecutive ports that are free at all these addresses.
+/// They lie below the ports of outgoing connections, which come from the same addresses.
+pub(super) fn first_of_free_ports(addresses: &[Ipv4Addr], count: u16) -> u16 {
+    eventually("consecutive ports are free", || {
+        let first = fastrand::u16(15_000..32_000);
+        let is_free = |port| addresses.iter().all(|&address| TcpListener::bind((address, port)).is_ok());
+        (first..first + count).all(is_free).then_some(first)
+    })
+}
+
+/// A loopback address for one server, so that no other test takes its ports. On Linux, all of 127.0.0.0/8 belongs to this machine.
 pub(crate) fn unused_address() -> Ipv4Addr {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let [.., high, low] = std::process::id().to_be_bytes();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::net::{SocketAddrV4, TcpListener};
+use std::net::SocketAddrV4;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output};
 use std::sync::atomic::AtomicBool;
@@ -17,6 +17,7 @@ use zkd_core::config::ClientConfig;
 use zkd_io::security::tls::ClientTls;
 
 use super::hosts::{Host, has_own_hosts};
+use super::server::first_of_free_ports;
 use super::{TIMEOUT, command, eventually};
 
 /// Each kind of port has room for this many servers.
@@ -41,12 +42,7 @@ impl Site {
     /// Runs `zkd init` for any number of servers, and launches them.
     pub(crate) fn start_servers(count: u8, options: &str) -> Self {
         let hosts = Host::several();
-        let first_port = eventually("consecutive ports are free", || {
-            // Below the ports of outgoing connections, which come from the same addresses.
-            let first = fastrand::u16(15_000..32_000);
-            let is_free = |port| hosts.iter().all(|host| TcpListener::bind((host.address, port)).is_ok());
-            (first..first + 4 * SERVERS_MAX).all(is_free).then_some(first)
-        });
+        let first_port = first_of_free_ports(&hosts.map(|host| host.address), 4 * SERVERS_MAX);
         let directory = tempfile::Builder::new().prefix("it's é ").tempdir().expect("a directory");
         let mut site = Self { directory, hosts, first_port, servers: BTreeMap::new() };
         let [client, quorum, election, admin] = [0, 1, 2, 3].map(|kind| first_port + kind * SERVERS_MAX);
