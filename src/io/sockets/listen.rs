@@ -96,8 +96,9 @@ pub(crate) async fn listen_when_moved(address: &str, bound: SocketAddr) -> TcpLi
 
 /// Runs `serve` for each of the `addresses`. When the addresses change, all these tasks are stopped before new ones start: a
 /// port may stay the same while its host changes.
-pub(crate) async fn keep_listening<F>(mut addresses: watch::Receiver<Vec<String>>, serve: impl Fn(String) -> F)
+pub(crate) async fn keep_listening<A, F>(mut addresses: watch::Receiver<Vec<A>>, serve: impl Fn(A) -> F)
 where
+    A: Clone,
     F: Future<Output = ()> + Send + 'static,
 {
     loop {

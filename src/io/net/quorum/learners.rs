@@ -18,6 +18,7 @@ use zkd_core::replication::peer::{Input, LearnerPort};
 use zkd_core::replication::zab::{FromLearnerDecoder, LearnerInfo, Packet, Proof, Standing};
 use zkd_core::wire::ids::{LinkId, Sid};
 
+use super::listeners::WantedAddress;
 use super::queue_limit::QueueLimit;
 use super::receiver::{is_unreadable, receive_from_learner};
 use super::sender::{PacketWriter, send_all};
@@ -51,10 +52,11 @@ pub(super) struct LearnerAcceptor {
 }
 
 impl LearnerAcceptor {
-    /// Accepts learners at `address` until the task is stopped.
-    pub(super) async fn serve(self: Arc<Self>, port: LearnerPort, address: String) {
-        let listener = listen(&address).await;
-        let _open = (port == LearnerPort::Quorum).then(|| self.listeners.note_open_quorum_address());
+    /// Accepts learners at this address until the task is stopped.
+    pub(super) async fn serve(self: Arc<Self>, port: LearnerPort, wanted: WantedAddress) {
+        let address = wanted.address.as_str();
+        let listener = listen(address).await;
+        self.listeners.note_open(port, &wanted);
         if self.listeners.admits_at(port) {
             tracing::info!(address, "listening for learners");
         }

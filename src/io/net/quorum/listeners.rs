@@ -13,10 +13,23 @@ use crate::net::ensemble_addresses::EnsembleAddresses;
 pub struct LearnerListeners {
     addresses: Arc<EnsembleAddresses>,
     needs: Mutex<Needs>,
-    quorum: watch::Sender<Vec<String>>,
-    master: watch::Sender<Vec<String>>,
-    /// How many addresses of the quorum port are open.
-    open_quorum_addresses: watch::Sender<usize>,
+    quorum: WantedPort,
+    master: WantedPort,
+}
+
+/// Each change of a port's addresses closes all its listeners, and begins a new generation of them.
+#[derive(Debug, Default)]
+struct WantedPort {
+    addresses: watch::Sender<Vec<WantedAddress>>,
+    /// The latest generation of which a listener has opened.
+    opened: watch::Sender<u64>,
+}
+
+/// What one listener has to open.
+#[derive(Clone, Debug)]
+pub(super) struct WantedAddress {
+    pub(super) address: String,
+    generation: u64,
 }
 
 #[derive(Debug, Default)]
@@ -25,28 +38,21 @@ struct Needs {
     role: Option<LearnerPort>,
     /// How many tests are running.
     tests: usize,
+    /// How often the addresses of any port have changed.
+    generation: u64,
 }
 
 /// Keeps the quorum port open for a test. It admits no learners.
 pub(in crate::net) struct TestLease<'a>(&'a LearnerListeners);
 
-/// One address of the quorum port is open for as long as this lives.
-pub(super) struct OpenAddress<'a>(&'a LearnerListeners);
-
 impl LearnerListeners {
     /// No port is needed yet.
     #[must_use]
     pub fn new(addresses: Arc<EnsembleAddresses>) -> Self {
-        Self {
-            addresses,
-            needs: Mutex::default(),
-            quorum: watch::Sender::default(),
-            master: watch::Sender::default(),
-            open_quorum_addresses: watch::Sender::default(),
-        }
+        Self { addresses, needs: Mutex::default(), quorum: WantedPort::default(), master: WantedPort::default() }
     }
 
-    const fn sender(&self, port: LearnerPort) -> &watch::Sender<Vec<String>> {
+    const fn port(&self, port: LearnerPort) -> &WantedPort {
         match port {
             LearnerPort::Quorum => &self.quorum,
             LearnerPort::ObserverMaster => &self.master,
@@ -54,8 +60,8 @@ impl LearnerListeners {
     }
 
     /// Where this port has to listen.
-    pub(super) fn wanted(&self, port: LearnerPort) -> watch::Receiver<Vec<String>> {
-        self.sender(port).subscribe()
+    pub(super) fn wanted(&self, port: LearnerPort) -> watch::Receiver<Vec<WantedAddress>> {
+        self.port(port).addresses.subscribe()
     }
 
     /// Whether the role accepts learners at this port.
@@ -70,12 +76,15 @@ impl LearnerListeners {
 
     /// Applies the needs to this server's current addresses.
     pub(super) fn update(&self) {
-        let needs = self.needs.lock();
+        let mut needs = self.needs.lock();
         for port in [LearnerPort::Quorum, LearnerPort::ObserverMaster] {
             let is_needed = needs.role == Some(port) || (port == LearnerPort::Quorum && needs.tests > 0);
             let wanted = if is_needed { self.addresses.listen_learners(port) } else { Vec::new() };
-            if *self.sender(port).borrow() != wanted {
-                self.sender(port).send_replace(wanted);
+            let sender = &self.port(port).addresses;
+            if sender.borrow().iter().map(|old| &old.address).ne(&wanted) {
+                needs.generation += 1;
+                let generation = needs.generation;
+                sender.send_replace(wanted.into_iter().map(|address| WantedAddress { address, generation }).collect());
             }
         }
     }
@@ -86,16 +95,17 @@ impl LearnerListeners {
         TestLease(self)
     }
 
-    pub(super) fn note_open_quorum_address(&self) -> OpenAddress<'_> {
-        self.open_quorum_addresses.send_modify(|count| *count += 1);
-        OpenAddress(self)
+    pub(super) fn note_open(&self, port: LearnerPort, address: &WantedAddress) {
+        self.port(port).opened.send_replace(address.generation);
     }
 }
 
 impl TestLease<'_> {
+    /// The listener of an earlier test may still be open. It does not count, because it is about to close.
     pub(in crate::net) async fn until_listening(&self) {
-        let _sender_lives_in_self =
-            self.0.open_quorum_addresses.subscribe().wait_for(|count| *count > 0).await.map(drop);
+        let port = &self.0.quorum;
+        let is_wanted = |opened: &u64| port.addresses.borrow().iter().any(|wanted| wanted.generation == *opened);
+        let _sender_lives_in_self = port.opened.subscribe().wait_for(is_wanted).await.map(drop);
     }
 }
 
@@ -106,8 +116,36 @@ impl Drop for TestLease<'_> {
     }
 }
 
-impl Drop for OpenAddress<'_> {
-    fn drop(&mut self) {
-        self.0.open_quorum_addresses.send_modify(|count| *count -= 1);
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::timeout;
+    use zkd_core::replication::zab::{Ensemble, Membership};
+    use zkd_core::wire::ids::Sid;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_test_waits_for_a_listener_that_stays_open() {
+        let ensemble = Ensemble::parse("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4").expect("valid");
+        let addresses = EnsembleAddresses::new(Sid(1), false, None, Membership::settled(ensemble));
+        let listeners = LearnerListeners::new(Arc::new(addresses));
+        let wanted = listeners.wanted(LearnerPort::Quorum);
+        let open = || listeners.note_open(LearnerPort::Quorum, &wanted.borrow()[0]);
+        let is_listening =
+            async |lease: &TestLease<'_>| timeout(Duration::from_secs(1), lease.until_listening()).await.is_ok();
+
+        let first = listeners.open_for_test();
+        assert!(!is_listening(&first).await);
+        open();
+        assert!(is_listening(&first).await);
+        assert!(is_listening(&listeners.open_for_test()).await, "tests that overlap share the listener");
+
+        drop(first);
+        let next = listeners.open_for_test();
+        assert!(!is_listening(&next).await, "the first listener is about to close");
+        open();
+        assert!(is_listening(&next).await);
     }
 }
