@@ -151,8 +151,18 @@ pub(super) fn discard_own() {
 mod tests {
     use super::*;
 
+    /// Threads of other tests leave pages behind, and mimalloc skips a purge while another thread is at one.
+    #[test]
+    fn freed_blocks_leave_the_memory_of_a_quiet_process() {
+        let mut alone = std::process::Command::new(std::env::current_exe().expect("the test program"));
+        let ended = alone.args(["--ignored", "free_blocks::tests::"]).output().expect("it runs");
+        let report = String::from_utf8_lossy(&ended.stdout);
+        assert!(report.contains("ok. 1 passed"), "{report}");
+    }
+
     /// Also fails if a new version of mimalloc describes its pages differently.
     #[test]
+    #[ignore = "the test above runs it in a process of its own"]
     #[expect(unsafe_code, reason = "the tests run with another global allocator")]
     fn freed_blocks_leave_the_memory_and_their_neighbours_keep_their_content() {
         // The kernel would fill the gaps again when it makes a huge page.

@@ -1,6 +1,7 @@
 //! Tests with two local election ports that connect to each other.
 
 use std::net::TcpListener as Listener;
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use zkd_core::replication::zab::{Ensemble, PeerState, Vote};
@@ -21,14 +22,17 @@ impl PeerInputSink for Inputs {
     }
 }
 
-/// Two members on free ports. They have a loopback address of this process: the other tests' connections come from 127.0.0.1,
-/// and so take none of these ports before the members listen.
+/// Two members on free ports, at a loopback address of this process.
 fn members() -> Membership {
+    // Below the ports of outgoing connections, which come from the same address.
+    static NEXT_PORT: AtomicU16 = AtomicU16::new(15_000);
     let [.., high, low] = std::process::id().to_be_bytes();
     let address = std::net::Ipv4Addr::new(127, high, low, 254);
-    let free: Vec<_> = (0..4).map(|_| Listener::bind((address, 0)).expect("a free port")).collect();
-    let port = |at: usize| free[at].local_addr().expect("an address").port();
-    let text = format!("server.1={address}:{}:{}\nserver.2={address}:{}:{}", port(0), port(1), port(2), port(3));
+    let port = || {
+        let mut candidates = std::iter::repeat_with(|| NEXT_PORT.fetch_add(1, Ordering::Relaxed)).take(100);
+        candidates.find(|&port| Listener::bind((address, port)).is_ok()).expect("a free port")
+    };
+    let text = format!("server.1={address}:{}:{}\nserver.2={address}:{}:{}", port(), port(), port(), port());
     Membership::settled(Ensemble::parse(&text).expect("members"))
 }
 
