@@ -57,7 +57,9 @@ CORE = (*CARGO, "src/core")
 # The commands of a job are a part of its hash, so it does not depend on the rest of this table.
 SCRIPTS = ("scripts", ":!scripts/lib/release_jobs.py", ":!scripts/check-release", ":!scripts/README.md")
 BINARY = (*CARGO, "build.rs", "conf", "src", *SCRIPTS)
-SYSTEM = (*BINARY, "tests", "deploy", "examples", "Dockerfile", ":!tests/README.md", ":!tests/system/README.md")
+WITH_TESTS = (*BINARY, "tests", "deploy", "examples", "Dockerfile", ":!tests/README.md", ":!tests/system/README.md")
+# Only Cargo runs these.
+SYSTEM = (*WITH_TESTS, ":!tests/process", ":!tests/repo")
 PROMISES = (*SYSTEM, "docs/application-guide/guarantees.md")
 # Packages contain the manual, and some tests run its examples.
 EVERYTHING = (".",)
@@ -75,7 +77,7 @@ JOBS = (
     Job(name="peers", about="all groups of real clients and Apache servers, with the binary of the packages", load=Load.BUSY,
         inputs=EVERYTHING, installs=(PEERS,),
         short=("scripts/test-peers --zkd {zkd}",)),
-    Job(name="macos", about="the build for macOS, as far as Linux can check it", load=Load.BUSY, inputs=SYSTEM,
+    Job(name="macos", about="the build for macOS, as far as Linux can check it", load=Load.BUSY, inputs=WITH_TESTS,
         short=("scripts/check-macos",
                "scripts/check-macos fallbacks")),
     Job(name="steady", about="no election under full load", load=Load.BUSY, inputs=SYSTEM, installs=(PEERS,),
