@@ -111,9 +111,10 @@ impl QuorumPeer {
         }
         let members = self.state.members.parse(heard);
         let mut is_behind = false;
+        let mut is_member = false;
         if let Some(members) = &members {
             self.learn_members(now, from, heard, proof, members)?;
-            let is_member = proof.standing(from, self.state.membership()) == Standing::Member;
+            is_member = proof.standing(from, self.state.membership()) == Standing::Member;
             is_behind = is_member && self.state.note_witness(from, members, heard.committed.as_ref());
         }
         let Some(election) = &mut self.election else { return Ok(()) };
@@ -127,8 +128,12 @@ impl QuorumPeer {
             Standing::Member | Standing::Unlisted => election.receive(now, from, heard, membership),
             Standing::OtherHost => election.answer(now, from, heard, membership),
         }
+        let Role::Leading(leader) = &self.role else { return Ok(()) };
+        if is_member && leader.waits_for_better_candidate(&self.state, from, heard) {
+            return Err(Leave::for_newer_data(from, self.state.avoid_time()));
+        }
         // L2: the next election may find a better leader.
-        if is_behind && matches!(&self.role, Role::Leading(leader) if leader.epoch().is_none()) {
+        if is_behind && leader.epoch().is_none() {
             return Err(Leave::because(format!("server {} has acknowledged writes that this server lacks", from.0)));
         }
         Ok(())

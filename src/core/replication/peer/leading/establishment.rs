@@ -13,7 +13,9 @@ use crate::replication::peer::Output;
 use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage, too_new};
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::state::{MissingWrites, PeerState};
-use crate::replication::zab::{EpochHistory, EpochStart, LearnerInfo, Packet, PeerFeatures, StateSummary};
+use crate::replication::zab::{
+    EpochHistory, EpochStart, LearnerInfo, Notification, Packet, PeerFeatures, PeerState as ElectionState, StateSummary,
+};
 use crate::time::{Instant, Now};
 use crate::wire::ids::{Epoch, LinkId, Sid, Zxid};
 
@@ -291,6 +293,19 @@ impl Leader {
         let newer = self.learners.values().filter(|learner| learner.came_with.is_some_and(|history| history > *own));
         let candidate = newer.filter_map(LearnerHandler::follower).find(|sid| peer.membership().may_lead(*sid))?;
         self.missing_writes(peer).map(|_| candidate)
+    }
+
+    /// Whether this leader waits for missing writes, and a voter with a newer history stands for election.
+    pub(in crate::replication::peer) fn waits_for_better_candidate(
+        &self,
+        peer: &PeerState,
+        from: Sid,
+        heard: &Notification,
+    ) -> bool {
+        let LeaderPhase::Establishment(Establishment { own, .. }) = &self.phase else { return false };
+        let stands = heard.state == ElectionState::Looking && peer.membership().may_lead(from);
+        let has_newer_data = heard.vote.candidate().is_some_and(|named| named.sid == from && named.history > *own);
+        stands && has_newer_data && self.missing_writes(peer).is_some()
     }
 
     /// Notes it if a learner that has its own limit on txns has hung up before the epoch was established.

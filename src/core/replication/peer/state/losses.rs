@@ -7,7 +7,9 @@ use super::PeerState;
 use crate::database::storage::consent::{Consent, Loss};
 use crate::database::storage::epochs::is_epoch_of_restore;
 use crate::replication::peer::Output;
-use crate::replication::zab::{CommittedHistory, Ensemble, EnsembleRecord, HistoryState, Notification, StateSummary};
+use crate::replication::zab::{
+    CommittedHistory, Ensemble, EnsembleRecord, HistoryState, Notification, StateSummary, Vote,
+};
 use crate::wire::ids::{Epoch, Sid, Zxid};
 
 /// How many epochs a leader skips after an accepted loss. Clients may have seen zxids of lost epochs: a server would refuse them for
@@ -30,8 +32,8 @@ pub(crate) struct Losses {
     pub(crate) voters_with_data: BTreeMap<Sid, Zxid>,
     /// What other members have told since this server last began to serve. It outlasts their connections, which may flap.
     witnesses: BTreeMap<Sid, CommittedHistory>,
-    /// Whether this server has given a leader that lacks its writes the time to step down, and has not served since.
-    has_held_back: bool,
+    /// The vote of the last leader that lacked this server's writes, and was given the time to step down.
+    held_back_from: Option<Vote>,
     /// Whether this server has begun to keep txns that it gives up, and has not served since.
     pub(crate) is_keeping_txns: bool,
 }
@@ -61,7 +63,7 @@ impl Losses {
         self.first_epoch = None;
         self.in_files = None;
         self.is_keeping_txns = false;
-        self.has_held_back = false;
+        self.held_back_from = None;
         self.witnesses.clear();
     }
 
@@ -158,7 +160,7 @@ impl PeerState {
         let Some(told) = &leader.committed else { return false };
         let is_behind = leader.vote.history().zxid.max(told.last) < self.committed_history().last;
         let could_lead = self.provenance.state == HistoryState::Known && self.membership().may_lead(self.me());
-        is_behind && could_lead && !std::mem::replace(&mut self.losses.has_held_back, true)
+        is_behind && could_lead && self.losses.held_back_from.replace(leader.vote) != Some(leader.vote)
     }
 
     /// Whether this server lacks acknowledged writes that a witness has, and has none of its own to set against them.
