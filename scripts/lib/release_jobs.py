@@ -59,7 +59,7 @@ SCRIPTS = ("scripts", ":!scripts/lib/release_jobs.py", ":!scripts/check-release"
 BINARY = (*CARGO, "build.rs", "conf", "src", *SCRIPTS)
 WITH_TESTS = (*BINARY, "tests", "deploy", "examples", "Dockerfile", ":!tests/README.md", ":!tests/system/README.md")
 # Only Cargo runs these.
-SYSTEM = (*WITH_TESTS, ":!tests/process", ":!tests/repo")
+SYSTEM = (*WITH_TESTS, ":!tests/process", ":!tests/repo", ":!src/core/tests")
 PROMISES = (*SYSTEM, "docs/application-guide/guarantees.md")
 # Packages contain the manual, and some tests run its examples.
 EVERYTHING = (".",)
