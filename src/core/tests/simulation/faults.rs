@@ -59,7 +59,7 @@ impl World {
             Fault::Pause => self.pause(),
             Fault::Partition => self.partition(),
             Fault::Depose => self.depose(),
-            Fault::Cut if self.plan.commits_early && self.random.bool() => self.lose_ack(),
+            Fault::Cut if self.plan.commits_early && self.random.bool() => self.prepare_loss_of_acks(),
             Fault::Cut => self.break_connection(),
             Fault::Slow => self.slow_down(),
             Fault::Clock => {
@@ -157,17 +157,30 @@ impl World {
         }
     }
 
-    /// A follower's connection breaks about when it acknowledges a write, which the other followers are slow to flush.
-    fn lose_ack(&mut self) {
+    /// A client writes, and the next early commit meets [`Self::lose_acks_if_due`].
+    fn prepare_loss_of_acks(&mut self) {
         let client = self.random.usize(0..self.clients.len());
-        let (node, leader) = (self.clients[client].server, self.invariants.leaders.newest().map(|(_, node)| node));
-        let at = self.now + self.plan.latency * 3 + self.random.u64(0..=(self.plan.latency + self.plan.flush) * 2);
-        for other in (0..self.plan.voters).filter(|other| *other != node && Some(*other) != leader) {
-            self.servers[other].stalled = true;
-            self.schedule.at(at, Event::FaultEnds(FaultEnd::Stall(other)));
-        }
         self.send_pipeline(client);
-        self.schedule.at(at, Event::Flap { node, left: 0 });
+        self.is_loss_of_acks_due = true;
+    }
+
+    /// If this follower has committed more than its leader, its connection breaks, and the ACKs of the others are held back.
+    /// That state lasts half a round trip, so a fault at a random time would hardly ever meet it.
+    pub(crate) fn lose_acks_if_due(&mut self, node: usize) {
+        if !self.is_loss_of_acks_due || self.phase != Phase::Faults {
+            return;
+        }
+        let Some((_, leader)) = self.invariants.leaders.newest() else { return };
+        if !self.invariants.has_committed_more(node, leader) {
+            return;
+        }
+        self.is_loss_of_acks_due = false;
+        self.trace(|world| format!("-- the ACK of {} is lost", world.name(node)));
+        self.flap(node, 0);
+        let servers = self.servers.len();
+        self.block(|from, to| from < servers && from != node && to == leader);
+        self.end_fault_later(FaultEnd::Partition);
+        self.note_delays();
     }
 
     /// Disturbs the first requests of a connection, whose xids may be those of the connection before.

@@ -347,6 +347,7 @@ impl World {
         }
         if !self.is_foreign(node) {
             self.observe(node);
+            self.lose_acks_if_due(node);
         }
         self.commit_times.note(self.now, self.invariants.model.last);
         self.check_settings(node);

@@ -77,6 +77,8 @@ pub(crate) struct World {
     pub(crate) phase_since: Us,
     /// When the last write to a stalled disk returns. Until then that fault has not ended.
     pub(crate) stalls_until: Us,
+    /// A fault waits for the next early commit.
+    pub(crate) is_loss_of_acks_due: bool,
     pub(crate) events: u64,
     /// A hash of all events so far: equal for equal runs.
     pub(crate) fingerprint: u64,
@@ -125,6 +127,7 @@ impl World {
             phase: Phase::Faults,
             phase_since: 0,
             stalls_until: 0,
+            is_loss_of_acks_due: false,
             events: 0,
             fingerprint: seed,
             tracing,

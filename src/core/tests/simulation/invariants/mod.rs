@@ -239,6 +239,10 @@ impl Invariants {
         self.promises.sent_to_leader(node, bytes, &self.lineage, self.durability.durable[node]);
     }
 
+    pub(crate) fn has_committed_more(&self, node: usize, other: usize) -> bool {
+        self.committed_on[node] > self.committed_on[other]
+    }
+
     /// Rule P3. The follower would refuse, so no txn is lost, but it would take its history for a diverged one.
     pub(crate) fn asked_to_truncate(&self, node: usize, zxid: Zxid) {
         let committed = self.committed_on[node];
