@@ -306,5 +306,11 @@ fn export_and_import_work_in_pipes() {
     assert!(first.starts_with("{\"zkd_export_format\":2,"), "{first}");
     let mut errors = String::new();
     export.stderr.take().expect("a pipe").read_to_string(&mut errors).expect("text");
-    assert_eq!((export.wait().expect("a child").success(), errors.as_str()), (true, ""));
+    assert!(export.wait().expect("a child").success() && errors.lines().all(is_progress), "{errors}");
+}
+
+/// A slow export prints a line like `zkd: reading: 4.20 MiB` every ten seconds.
+fn is_progress(line: &str) -> bool {
+    let amount = line.strip_prefix("zkd: reading: ").or_else(|| line.strip_prefix("zkd: exporting: "));
+    amount.is_some_and(|amount| amount.starts_with(|first: char| first.is_ascii_digit()))
 }
