@@ -181,8 +181,13 @@ impl Election {
         self.context.avoided.remove(&sid);
         match &mut self.phase {
             Phase::Looking(search) => search.connection_changed(sid, true),
-            // The decision may have been lost with the last connection, and the other server may still count an older vote.
-            Phase::Decided(decision) => self.context.send([sid], decision.state, decision.vote, membership),
+            Phase::Decided(decision) => {
+                if membership.is_voter(sid) {
+                    decision.pre_votes.connected(sid);
+                }
+                // The decision may have been lost with the last connection, and the other server may still count an older vote.
+                self.context.send([sid], decision.state, decision.vote, membership);
+            }
             Phase::Paused { .. } => {}
         }
     }
