@@ -38,6 +38,8 @@ incremental = false
 RUN_MINUTES, RUNS_MAX = 0.3, 8
 # Many bugs stop the ensemble for good. A timeout never counts as a catch, so a short one can only cost another run.
 WAIT_SECONDS = 30
+# So a bug without faults of its own needs a second run, too.
+FULL_RUNS_MAX = 2
 # A run mostly waits for elections and timeouts.
 BUGS_AT_ONCE = 2
 
@@ -94,7 +96,7 @@ def run_check(binary: Path, bug_name: str, *options: str) -> subprocess.Complete
 def hunt(binary: Path, bug: Bug, is_over: threading.Event) -> bool:
     """Prints the bug's row of the table, and returns whether it has violated its promise."""
     began, runs, violated, output = time.monotonic(), 0, [], ""
-    options, runs_max = [], 1
+    options, runs_max = [], FULL_RUNS_MAX
     if "faults" in bug:
         options = [f"--minutes={RUN_MINUTES}", "--timing=short", *(f"--only={text}" for text in bug["faults"])]
         runs_max = RUNS_MAX
