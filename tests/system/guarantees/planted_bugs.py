@@ -38,7 +38,7 @@ incremental = false
 RUN_MINUTES, RUNS_MAX = 0.3, 8
 # Many bugs stop the ensemble for good. A timeout never counts as a catch, so a short one can only cost another run.
 WAIT_SECONDS = 30
-# So a bug without faults of its own needs a second run, too.
+# A bug without faults of its own gets full runs. One of them can end in a timeout before the bug shows.
 FULL_RUNS_MAX = 2
 # A run mostly waits for elections and timeouts.
 BUGS_AT_ONCE = 2
