@@ -74,6 +74,8 @@ SLOW_DISK_ROW = "volume-2-1k"
 JOBS = (
     Job(name="ci", about="what every change must pass", load=Load.BUSY, inputs=EVERYTHING,
         short=(".ci/run",)),
+    Job(name="process", about="the process tests that are too slow for every change", load=Load.BUSY, inputs=WITH_TESTS,
+        short=("cargo test --locked --test process -- --ignored",)),
     Job(name="peers", about="all groups of real clients and Apache servers, with the binary of the packages", load=Load.BUSY,
         inputs=EVERYTHING, installs=(PEERS,),
         short=("scripts/test-peers --zkd {zkd}",)),

@@ -50,6 +50,7 @@ fn a_limit_on_data_is_reported_as_it_is() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "slow"]
 fn memory_that_is_freed_no_longer_counts_towards_a_limit_on_data() {
     let mut server = Server::new("forceSync=no\n");
     start(&mut server, "-d", 256);

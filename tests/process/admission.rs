@@ -267,6 +267,7 @@ fn lock_out(site: &Site, steps: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_command_after_a_removal_cuts_the_running_server_off() {
     let site = Site::start_servers(4, "");
     site.wait_until_healthy();
@@ -282,6 +283,7 @@ fn the_command_after_a_removal_cuts_the_running_server_off() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_client_with_the_certificate_of_a_former_member_is_named_and_needs_force() {
     let site = Site::start_servers(4, "");
     site.wait_until_healthy();

@@ -40,6 +40,7 @@ fn a_client_cannot_delete_a_znode_as_a_container() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_very_deep_tree_survives_snapshots_and_a_restart() {
     const DEPTH: usize = 3000;
     const SNAP_COUNT: usize = 1000;

@@ -21,6 +21,7 @@ fn logs(site: &Site) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_application_is_set_up_listed_and_locked_out() {
     let mut site = site();
     site.succeed("app add orders --path /apps/orders --dry-run");
@@ -241,6 +242,7 @@ fn one_command_shows_who_can_get_in_and_no_secret() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_members_own_certificate_is_locked_out_only_by_force() {
     let site = Site::start("");
     let as_root = |id: u8| {

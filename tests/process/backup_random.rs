@@ -330,6 +330,7 @@ fn restored(data_dir: &Path, expected: &[Tree]) -> (Tree, Zxid) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_restore_gives_the_tree_of_its_moment_or_refuses() {
     let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let seeds = number("BACKUP_SEED").map_or_else(|| 0..number("BACKUP_SEEDS").unwrap_or(2), |seed| seed..seed + 1);

@@ -164,6 +164,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_restores_what_it_reports_or_fails_and_removes_nothing() {
     let seeds = env::var("BACKUP_SEEDS").map_or(4, |count| count.parse().expect("a number"));
     for seed in 0..seeds {

@@ -56,6 +56,7 @@ fn connect_all(server: &Server, count: usize) -> Vec<Client> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_server_refuses_new_sessions_but_takes_probes_and_the_clients_of_a_failed_member() {
     let mut ensemble = Ensemble::start(3, SMALL_SERVER);
     let leader = ensemble.leader();

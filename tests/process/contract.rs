@@ -105,6 +105,7 @@ fn commands_that_write_the_directory_of_an_ensemble() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_that_change_a_running_ensemble() {
     let mut site = Site::start("");
     let script = Script(|line: &str| site.command_as("admin", line));

@@ -153,6 +153,7 @@ fn wait_for_write(load: &Mutex<Load>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_random_history_keeps_one_ensemble_with_its_data_and_its_last_password() {
     use Step::{Add, ChangePassword, LoseMajority, Reinstall, Renew, Replace};
     let seed = std::env::var("ZKD_TEST_SEED").map_or(1, |seed| seed.parse().expect("a number"));
@@ -249,6 +250,7 @@ impl Drop for Background {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_that_run_for_long_outlive_all_first_members() {
     let mut site = Site::start(PLAIN_CLIENTS);
     let _running = ["backup copy --continuous", "status --watch", "trace /probe --duration 1h"].map(|line| {

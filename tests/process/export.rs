@@ -258,6 +258,7 @@ fn assert_complete(server: &Server) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_import_continues_when_it_is_run_again() {
     let server = Server::standalone("");
     let file = many_znodes();
@@ -275,6 +276,7 @@ fn an_interrupted_import_continues_when_it_is_run_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_import_survives_a_restart_of_the_server() {
     let mut server = Server::standalone("");
     let file = many_znodes();
@@ -287,6 +289,7 @@ fn an_import_survives_a_restart_of_the_server() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn export_and_import_work_in_pipes() {
     let (from, to) = (Server::standalone(""), Server::standalone(""));
     let file = many_znodes();

@@ -65,6 +65,7 @@ fn plain_clients_need_no_certificate_and_the_superuser_keeps_tls() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_certificates_are_renewed_under_load_without_a_lost_session() {
     let mut site = Site::start("");
     site.succeed("cert client app");

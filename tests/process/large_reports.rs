@@ -146,6 +146,7 @@ fn a_stuck_caller_is_disconnected_and_a_slow_one_is_not() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "slow"]
 fn reports_take_turns_and_only_stalled_callers_lose_theirs() {
     // The memory has room for eight reports.
     let (server, paths) = (start("memoryMaxBytes=268435456\nmaxClientCnxns=0\n"), paths(1000));

@@ -25,6 +25,7 @@ fn quorum_address(ensemble: &Ensemble, sid: Sid) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_whose_quorum_port_is_taken_counts_for_no_tolerance() {
     let ensemble = Ensemble::start(3, ADMIN_SERVER);
     let leader = ensemble.leader();

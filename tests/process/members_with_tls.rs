@@ -29,6 +29,7 @@ fn status(server: &Server) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_ensemble_from_init_grows_to_five_replaces_a_member_while_another_is_down_and_shrinks() {
     let mut site = Site::start_servers(1, "");
     site.wait_until_running_members_serve();

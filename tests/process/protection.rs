@@ -116,6 +116,7 @@ impl ProtectedSite {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_protection_outlasts_each_maintenance_action_or_is_named() {
     let mut it = ProtectedSite::start();
     it.check("nothing", "", &[]);
@@ -301,6 +302,7 @@ fn what_a_late_member_has_kept_is_named_once_an_operator_has_changed_the_protect
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_refresh_from_another_ensemble_leaves_the_protections_as_they_are() {
     let mut staging = ProtectedSite::start();
     let production = Site::start("");
@@ -374,6 +376,7 @@ fn empty_hosts_at_other_addresses_must_be_told_whose_password_applies() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restore_onto_rebuilt_hosts_keeps_the_protections_of_the_backup() {
     let mut it = ProtectedSite::start();
     it.site.succeed("backup late");
